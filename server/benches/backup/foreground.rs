@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::Client;
+use rustix::process::Signal;
 use test_cluster::Cluster;
 
 use crate::common::data::DataSet;
@@ -14,46 +15,50 @@ use crate::tool::Tool;
 
 /// A prime, which spreads consecutive turns over the keys.
 const STRIDE: u64 = 2_654_435_761;
+const SLICE: Duration = Duration::from_secs(1);
 
-/// Prints the load's figures alone, beside a rate-limited backup, and beside an unlimited one. The backups go into
+/// Prints the load's figures with and without a backup, which is first rate-limited and then not. The backups go into
 /// `parent`.
 ///
-/// The load's own writes cause flushes and compactions, which a short run would miss. So it runs alone for as long as
-/// the limited backup takes, half before it and half after it.
+/// The machine's speed and the load's own compactions change the p99 more than a backup does. So the backup is
+/// suspended every other second, and both sides see the same conditions.
 pub async fn compare(cluster: &Cluster, client: &Client, set: DataSet, parent: &Path) {
-    let (tool, rate) = (Tool::new(cluster, set.jobs), settings::variable("RATE_LIMIT", "20MB".to_owned()));
-    let bytes_per_second = program::parse_size(&rate, program::Kilo::Decimal).expect("RATE_LIMIT is a size");
-    let half = Duration::from_secs_f64(set.bytes() as f64 / bytes_per_second as f64 / 2.0);
-    let (flag, dest) = (format!("--rate-limit={rate}"), parent.join("disturbing"));
-    let backup = async |flags: &[&str]| {
-        let measured = beside(client, set, tool.run("backup", &dest, flags)).await;
+    let limit = format!("--rate-limit={}", settings::variable("RATE_LIMIT", "20MB".to_owned()));
+    let (tool, dest) = (Tool::new(cluster, set.jobs), parent.join("disturbing"));
+    for (name, flags) in [(limit.as_str(), &[limit.as_str()][..]), ("no limit", &[])] {
+        let (mut backup, mut beside, mut alone, mut slices) = (tool.start("backup", &dest, flags), vec![], vec![], 0);
+        loop {
+            let latencies = slice(client, set, 2 * slices).await;
+            if backup.has_succeeded() {
+                break;
+            }
+            beside.extend(latencies);
+            backup.process.signal(Signal::STOP);
+            alone.extend(slice(client, set, 2 * slices + 1).await);
+            backup.process.signal(Signal::CONT);
+            slices += 1;
+        }
         std::fs::remove_dir_all(&dest).expect("remove the backup");
-        measured
-    };
-    let (before, time_before) = beside(client, set, tokio::time::sleep(half)).await;
-    let limited = backup(&[&flag]).await;
-    let (after, time_after) = beside(client, set, tokio::time::sleep(half)).await;
-    let alone = ([before, after].concat(), time_before + time_after);
-    let mut baseline = None;
-    for (name, (mut latencies, time)) in [("alone", alone), (&flag, limited), ("unlimited backup", backup(&[]).await)] {
-        latencies.sort_unstable();
-        let [p50, p99] = [50, 99].map(|percent| latencies[latencies.len() * percent / 100].as_secs_f64() * 1000.0);
-        let (seconds, ratio) = (time.as_secs_f64(), p99 / *baseline.get_or_insert(p99));
-        let rate = latencies.len() as f64 / seconds;
-        println!(
-            "  foreground, {name:<18} {seconds:>5.1} s, {rate:.0} requests/s, p50 {p50:.2} ms, p99 {p99:.2} ms ({ratio:.2} x)"
-        );
+        assert!(slices > 0, "the backup took less than a second; raise MEGABYTES");
+        let [alone, beside] = [("alone", alone), ("beside it", beside)].map(|(side, mut latencies)| {
+            latencies.sort_unstable();
+            let [p50, p99] = [50, 99].map(|percent| latencies[latencies.len() * percent / 100].as_secs_f64() * 1000.0);
+            let rate = latencies.len() as u64 / slices;
+            println!("  backup with {name}, foreground {side}: {rate} requests/s, p50 {p50:.2} ms, p99 {p99:.2} ms");
+            p99
+        });
+        println!("  backup with {name}: {:.2} x the p99 alone, over {slices} pairs of seconds", beside / alone);
     }
 }
 
-/// Runs the load for as long as `other` takes. Returns its latencies, and that time.
-async fn beside(client: &Client, set: DataSet, other: impl Future) -> (Vec<Duration>, Duration) {
+/// Runs the load for one slice, and returns its latencies. Each slice starts at other keys.
+async fn slice(client: &Client, set: DataSet, number: u64) -> Vec<Duration> {
     let (clients, is_over) = (settings::variable("CLIENTS", 8_u64).max(1), Arc::new(AtomicBool::new(false)));
-    let tasks = (0..clients).map(|first| tokio::spawn(work(client.clone(), set, first, clients, is_over.clone())));
-    let tasks: Vec<_> = tasks.collect();
-    let (_, time) = crate::timed(other).await;
+    let start = |first| tokio::spawn(work(client.clone(), set, (number << 16) + first, clients, is_over.clone()));
+    let tasks: Vec<_> = (0..clients).map(start).collect();
+    tokio::time::sleep(SLICE).await;
     is_over.store(true, Ordering::Relaxed);
-    (futures_util::future::try_join_all(tasks).await.expect("no request fails").concat(), time)
+    futures_util::future::try_join_all(tasks).await.expect("no request fails").concat()
 }
 
 /// Returns the latency of each request. A write stores the value that its key has.

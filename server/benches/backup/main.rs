@@ -2,7 +2,7 @@
 //!
 //! For raw and for transactional data, each on new clusters of three stores: batch puts write the data, and are the
 //! baseline of the restore. A checksum scan reads it, and is the baseline of the backup. All four have the same
-//! parallelism. Then a foreground load runs alone, beside a rate-limited backup, and beside an unlimited one.
+//! parallelism. Then a foreground load runs with and without a backup.
 //!
 //! Environment: `MEGABYTES` (1024), `VALUE_BYTES` (1024), `JOBS` (4), `RATE_LIMIT` (20MB), `CLIENTS` of the foreground
 //! load (8), `PARTS` (raw,txn), `OUT` (directory for the data while it runs).
