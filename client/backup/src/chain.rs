@@ -241,7 +241,7 @@ impl Chain {
     fn with_key_range(&self, error: Error, file: &DataFile) -> Error {
         let Error::Damaged { file: path, problem } = error else { return error };
         let problem =
-            format!("{problem}. It holds {}; `restore --skip-damaged` restores the rest", self.describe(file));
+            format!("{problem}. It holds {}; `restore --skip-damaged` leaves out that range", self.describe(file));
         Error::Damaged { file: path, problem }
     }
 

@@ -44,6 +44,7 @@ struct Flags {
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
     scheduler: Vec<String>,
     /// The keyspace to work in. The default is $TINYKV_KEYSPACE; without it, or with "", the data outside all keyspaces.
+    /// `backup` and `restore` ignore the variable, and cover the whole cluster without the flag.
     #[arg(long, global = true, value_name = "NAME")]
     keyspace: Option<String>,
     #[command(flatten)]

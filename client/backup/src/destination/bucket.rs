@@ -13,6 +13,8 @@ use object_store::{BackoffConfig, Error, ObjectStore, PutMode, Result, RetryConf
 
 /// How long a request is retried while the server is unreachable or overloaded.
 pub(crate) const RETRY_TIME: Duration = Duration::from_secs(120);
+/// More than fit into that time.
+const MAX_RETRIES: usize = 2000;
 
 pub(super) struct Bucket {
     builder: AmazonS3Builder,
@@ -64,7 +66,7 @@ impl Bucket {
         }
         let mut builder = self.builder.clone().with_retry(RetryConfig {
             backoff: BackoffConfig { max_backoff: Duration::from_secs(5), ..Default::default() },
-            max_retries: if retries { usize::MAX } else { 0 },
+            max_retries: if retries { MAX_RETRIES } else { 0 },
             retry_timeout: RETRY_TIME,
         });
         if checksums {

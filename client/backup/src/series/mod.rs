@@ -76,7 +76,8 @@ pub async fn back_up_and_prune<S: Source>(
     let mut series = Series::of(destination, &top);
     if top.iter().any(|name| names::number_of(name) == Some(1)) {
         return Err(Error::Refused(format!(
-            "{destination} holds a backup that was taken without --keep; give scheduled backups a new destination"
+            "{destination} holds a single chain; give --keep a new destination, or the directory that contains the \
+             chains of earlier scheduled backups"
         )));
     }
     if let (None, Some(foreign)) = (series.numbers.last(), top.first()) {
@@ -87,8 +88,8 @@ pub async fn back_up_and_prune<S: Source>(
     let chain = series.chain_to_extend(source.cluster_id(), &options, retention).await?;
     let is_incremental = chain.length() > 0;
     let manifest = match save::extend(source, chain, &options).await {
-        Err(error @ Error::Damaged { .. }) if is_incremental => {
-            report_new_chain(&error, work);
+        Err(Error::Damaged { file, problem }) if is_incremental => {
+            report_new_chain(&file, &problem, work);
             damaged = series.numbers.last().copied();
             save::extend(source, series.add_chain(), &options).await?
         }
@@ -99,12 +100,12 @@ pub async fn back_up_and_prune<S: Source>(
     let backup = manifest.info(&series.chain(current));
     Chain::up_to(&series.chain(current), Some(backup.number)).await?;
     save::record(source, &manifest.header, &options).await;
-    let pruned = prune::prune(&series, backup.number, damaged, retention.keep.get(), work).await;
+    let pruned = prune::prune(&series, backup.number, damaged, retention, work).await;
     Ok(Scheduled { backup, pruned })
 }
 
-fn report_new_chain(damage: &Error, work: &Work) {
-    work.observer.note(&format!("Warning: starting a new chain, because {damage}"));
+fn report_new_chain(file: &str, problem: &str, work: &Work) {
+    work.observer.note(&format!("Warning: starting a new chain, because {file} {problem}"));
 }
 
 /// See the module.
@@ -202,7 +203,7 @@ impl Series {
         }
         if let Some(number) = self.numbers.last() {
             match Survey::of(&self.chain(*number), None).await {
-                Err(error @ Error::Damaged { .. }) => report_new_chain(&error, &options.work),
+                Err(Error::Damaged { file, problem }) => report_new_chain(&file, &problem, &options.work),
                 survey => newest = Some(survey?.chain),
             }
         }

@@ -5,7 +5,7 @@
 //! - A chain loses its newest backup first, and a backup its manifest, so every manifest that a kill leaves restores.
 //! - Only files with the names of a backup's files are deleted.
 
-use super::{Pruned, Series};
+use super::{Pruned, Retention, Series};
 use crate::chain::{Chain, Survey, has_files};
 use crate::destination::Destination;
 use crate::error::{Error, Result};
@@ -19,10 +19,10 @@ pub(super) async fn prune(
     older: &Series,
     verified: u32,
     damaged: Option<u32>,
-    keep: u32,
+    retention: Retention,
     work: &Work,
 ) -> Result<Pruned> {
-    let mut chains = Vec::new();
+    let (keep, mut chains) = (retention.keep.get(), Vec::new());
     for number in older.numbers.iter().rev() {
         let destination = older.chain(*number);
         if !has_files(&destination, backup_numbers(&destination).await?).await? {
@@ -41,7 +41,8 @@ pub(super) async fn prune(
         if pruned.kept >= keep {
             delete_chain(&chain.destination, work).await?;
             pruned.deleted.push(chain.destination.to_string());
-        } else if may_delete {
+        } else if may_delete || chain.length() < retention.chain_length.get() {
+            // A chain that has ended early was probably abandoned as damaged.
             pruned.kept += usable(verify_chain(chain, work).await, work)?.map_or(0, |backups| backups.len() as u32);
         } else {
             pruned.kept += chain.length();

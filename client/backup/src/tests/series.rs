@@ -113,6 +113,11 @@ async fn a_damaged_chain_is_replaced_and_displaces_no_good_one() {
         assert_eq!(job.run(1).await, [(3, 3)]);
         assert_eq!(job.restorable().await, 3);
     }
+    let mut job = Job::new(9, 3);
+    job.run(2).await;
+    job.lose_a_data_file("chain-000001/000001");
+    assert_eq!(job.run(2).await, [(1, 1), (2, 2)], "later runs do not count it either");
+
     let mut job = Job::new(3, 3);
     job.run(2).await;
     job.files.state().files.insert("chain-000001/000001/manifest.json".to_owned(), "{".into());
@@ -160,7 +165,7 @@ async fn only_a_series_is_extended_and_foreign_files_stay() {
     assert_fails(job.night().await, "is not empty");
     job.files.state().files.clear();
     back_up(&job.source, &job.destination, &full()).await.unwrap();
-    assert_fails(job.night().await, "without --keep");
+    assert_fails(job.night().await, "holds a single chain");
     job.files.state().files.clear();
 
     job.run(1).await;
