@@ -320,7 +320,7 @@ async fn a_limited_client_reaches_only_the_etcd_keys_of_its_own_backups() {
         ..Default::default()
     };
     let [scheduled, manual] = ["scheduled", "manual"].map(|kind| record(&format!("{kind}/keyspace/{shop}")));
-    let longest = PutRequest { value: u64::MAX.to_string().into(), ..manual };
+    let longest = PutRequest { value: format!("{:020}", 1_700_000_000).into(), ..manual };
     for allowed in [&scheduled, &longest] {
         call(limited, PUT, allowed.clone()).await.unwrap();
         assert_eq!(admin.etcd_get(allowed.key.clone()).await.unwrap(), Some(allowed.value.clone()));
@@ -333,7 +333,7 @@ async fn a_limited_client_reaches_only_the_etcd_keys_of_its_own_backups() {
         PutRequest { key: own, ..scheduled.clone() },
         PutRequest { key: format!("{RESTORE_MARKER_PREFIX}{shop}").into(), ..scheduled.clone() },
     ];
-    let values = ["", "-1", "now", "000000000000000000001"];
+    let values = ["", "-1", "now", "000000000000000000001", "18446744073709551615"];
     denied.extend(values.map(|value| PutRequest { value: value.into(), ..scheduled.clone() }));
     denied.extend(["scheduled/cluster", "manual/v1", &format!("hourly/keyspace/{shop}")].map(record));
     denied.extend(other_ids.iter().map(|id| record(&format!("scheduled/keyspace/{id}"))));
