@@ -120,6 +120,11 @@ impl Scope {
         }
     }
 
+    /// The keyspace, if it covers nothing else, given the keyspaces that it includes.
+    pub(crate) fn only_keyspace<'a>(&self, keyspaces: &'a [Keyspace]) -> Option<&'a Keyspace> {
+        keyspaces.first().filter(|_| matches!(self, Self::Keyspace(_)))
+    }
+
     /// Its datasets, given the keyspaces that it includes.
     pub(crate) fn datasets(&self, keyspaces: &[Keyspace]) -> Vec<Dataset> {
         let etcd = (*self == Self::Everything).then_some(Dataset { kind: Kind::Etcd, keyspace: None });

@@ -33,7 +33,7 @@ pub(crate) struct Header {
 impl Header {
     /// The keyspace, if the backup covers nothing else.
     pub(crate) fn only_keyspace(&self) -> Option<&Keyspace> {
-        self.keyspaces.first().filter(|_| matches!(self.scope, Scope::Keyspace(_)))
+        self.scope.only_keyspace(&self.keyspaces)
     }
 }
 

@@ -76,8 +76,7 @@ impl Attempt {
             parallel(options.work.jobs.get(), transactional(&options.scope, &keyspaces), wait).await?;
         }
         let (id, timestamp) = (names::new_id(), source.timestamp().await?);
-        let only = keyspaces.first().filter(|_| matches!(options.scope, Scope::Keyspace(_)));
-        let hold = hold(source, &id, only, timestamp).await?;
+        let hold = hold(source, &id, options.scope.only_keyspace(&keyspaces), timestamp).await?;
         match Self::write_plan(source, chain, options, &id, timestamp).await {
             Ok(Plan { header, ranges }) => {
                 options.work.observer.note(&format!("Backing up at timestamp {timestamp}: {}", header.scope));

@@ -61,7 +61,7 @@ pub struct Pruned {
 /// [`BackupOptions::incremental`] is ignored.
 ///
 /// # Errors
-/// Those of [`back_up`](crate::back_up). Nothing is deleted then.
+/// Those of [`back_up`](crate::back_up). No complete backup is deleted then.
 pub async fn back_up_and_prune<S: Source>(
     source: &S,
     destination: &Destination,
