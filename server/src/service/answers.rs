@@ -4,7 +4,7 @@
 //! from the moment it is read until its last byte has been written to the socket:
 //!
 //! ```text
-//! command ── takes room pair by pair ──► response ── encoded ──► frames of HTTP/2 ──► socket: the room is free again
+//! command ── takes room as it grows ──► response ── encoded ──► frames of HTTP/2 ──► socket: the room is free again
 //! ```
 //!
 //! The memory is divided among the connections (see [`super::shares`]).
@@ -28,6 +28,8 @@ use crate::metrics::Metrics;
 
 /// Answers up to this size are not counted.
 const SMALL: usize = 1 << 10;
+/// The most that a growing answer takes ahead of its need, so that a scan need not lock the shared quota for each pair.
+const AHEAD: usize = 16 << 10;
 /// What a pair takes beside its bytes.
 const PAIR: usize = size_of::<KvPair>();
 
@@ -51,6 +53,7 @@ impl AnswerMemory {
             client,
             keys: KeyCount::default(),
             bytes: AtomicUsize::new(0),
+            held: AtomicUsize::new(0),
             is_abandoned: false.into(),
         })
     }
@@ -74,6 +77,8 @@ pub struct AnswerRoom {
     client: Client,
     /// Written by the one thread that puts the answer together.
     bytes: AtomicUsize,
+    /// What it has taken of the shared quota: 0 for a small answer, and otherwise at least `bytes`.
+    held: AtomicUsize,
     is_abandoned: AtomicBool,
     pub(super) keys: KeyCount,
 }
@@ -103,10 +108,23 @@ impl AnswerRoom {
     }
 
     fn clear(&self) {
-        let bytes = self.bytes.swap(0, Ordering::Relaxed);
-        if bytes > SMALL {
-            self.memory.shares.give_back(self.client, bytes);
+        self.bytes.store(0, Ordering::Relaxed);
+        let held = self.held.swap(0, Ordering::Relaxed);
+        if held > 0 {
+            self.memory.shares.give_back(self.client, held);
         }
+    }
+
+    /// Holds at least `needed` bytes of the shared quota, and `ahead` more if they are free.
+    fn hold(&self, needed: usize, ahead: usize) -> bool {
+        let held = self.held.load(Ordering::Relaxed);
+        let take = |total: &usize| self.memory.shares.take(self.client, total - held);
+        needed <= held
+            || [needed.saturating_add(ahead), needed]
+                .into_iter()
+                .find(take)
+                .inspect(|total| self.held.store(*total, Ordering::Relaxed))
+                .is_some()
     }
 }
 
@@ -116,9 +134,7 @@ impl MemoryQuota for AnswerRoom {
         self.keys.add_returned();
         let before = self.bytes();
         let after = before.saturating_add(bytes).saturating_add(PAIR);
-        // With the first byte above it, everything counts.
-        let uncounted = if before > SMALL { before } else { 0 };
-        if after > SMALL && !self.memory.shares.take(self.client, after - uncounted) {
+        if after > SMALL && !self.hold(after, before.min(AHEAD)) {
             // An error is sent instead of what was put together so far.
             self.clear();
             return Err(self.memory.refusal(after));
@@ -215,6 +231,19 @@ mod tests {
         drop(room);
         memory.room(None).take(3 * MIB).unwrap();
         assert_eq!(metrics.answers_refused.get(), 2);
+    }
+
+    #[test]
+    fn taking_ahead_is_bounded_and_does_not_lower_the_largest_response() {
+        let metrics = Metrics::new();
+        let room = AnswerMemory::new(2 * MIB, &metrics).room(None);
+        for pairs in 1..=1024 {
+            room.take(1024 - PAIR).unwrap();
+            let (needed, held) = (pairs * 1024, metrics.answer_bytes.get() as usize);
+            assert!(pairs == 1 || (needed..=needed + needed.min(AHEAD)).contains(&held), "{held} for {needed}");
+        }
+        assert_eq!(room.take(0), Err(storage::Error::ResponseTooLarge { max: MIB }));
+        assert_eq!(metrics.answer_bytes.get(), 0);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod cas;
 #[cfg(not(core_only))]
 mod checksum;
 mod clock;
+mod copies;
 mod delete;
 mod get;
 mod limits;

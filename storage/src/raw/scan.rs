@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use proto::kvrpcpb;
 
+use super::copies::Copies;
 use super::limits::check_range;
 use super::{MemoryQuota, Pair, RawStore, raw_cf, value};
 use crate::kv::{AnyStorage, ReadFrom};
@@ -81,7 +82,7 @@ fn scan_region<R: Reader>(
     quota: &dyn MemoryQuota,
 ) -> Result<Vec<Pair>> {
     // lab:begin 1 raw::scan_region  hint="the first scan.limit unexpired pairs in both the range and the region, in scan order, each charged to quota; a cursor or quota error fails the whole scan"
-    let mut pairs = Vec::new();
+    let (mut pairs, mut copies) = (Vec::new(), Copies::default());
     let (lower, upper) = scan.bounds();
     let Some((lower, upper)) = region.clamp(lower, upper) else { return Ok(pairs) };
     let mut cursor = region.reader.cursor(cf, Some(lower), (!upper.is_empty()).then_some(upper))?;
@@ -95,7 +96,7 @@ fn scan_region<R: Reader>(
         if !value::is_expired(expiry, now) {
             let value = if scan.key_only { &[] } else { value };
             quota.take(cursor.key().len() + value.len())?;
-            pairs.push((Bytes::copy_from_slice(cursor.key()), Bytes::copy_from_slice(value)));
+            pairs.push((copies.of(cursor.key()), copies.of(value)));
         }
         if scan.reverse {
             cursor.prev();
