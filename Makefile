@@ -20,9 +20,12 @@ target := $(abspath $(or $(CARGO_TARGET_DIR),target))
 xtask := cargo run -q --profile quick -p xtask --
 grader := cargo run -q --profile quick -p xtask --features lab-tools/archives --
 
-# These compile in target/optimized, and run the programs of `make build`. As in scripts/build.sh, the build is not incremental.
+# These compile in target/optimized. Benchmarks run the release programs, and the others those of `make build`.
+# As in scripts/build.sh, the build is not incremental.
 test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
-test-crash test-faults bench-% soak: export TINYKV_PROGRAMS := $(target)/debug
+test-crash test-faults soak: export TINYKV_PROGRAMS := $(target)/debug
+bench-%: export TINYKV_PROGRAMS := $(target)/release
+benchmarked := $(if $(filter command line,$(origin TINYKV_PROGRAMS)),setup-cluster,release-programs)
 test-crash test-faults: export TINYKV_STRICT_LIMITS := 1
 
 # For a first look: programs that are compiled in little more than half the time, and do a third of the work.
@@ -312,32 +315,40 @@ check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum 
 
 #### Benchmark
 
+.PHONY: release-programs
+release-programs: setup-cluster
+	cargo build --release -p server -p scheduler -p tinykv-ctl -p tinykv
+
 .PHONY: bench-etcd
-bench-etcd: build ## compare throughput and latency with etcd on this machine (CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
+bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench etcd
 
 .PHONY: bench-reads
-bench-reads: build ## compare lease reads with an empty RPC, ReadIndex reads and etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
+bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex reads and etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
 	cargo bench --profile optimized --workspace --bench reads
 
 .PHONY: bench-txn
-bench-txn: build ## compare transactions with raw requests and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
-	cargo bench --profile optimized --workspace --bench txn
+bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3; OUT=dir for txn.json)
+	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench txn
+
+.PHONY: bench-chart
+bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)
+	@bash scripts/bench-chart.sh "$(or $(OUT),$(error OUT is required. Example: make bench-etcd bench-txn bench-chart OUT=target/bench))" docs/reference/performance.svg
 
 .PHONY: bench-client
-bench-client: build ## compare the project's client with the tikv-client crate, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
+bench-client: $(benchmarked) ## compare the project's client with the tikv-client crate, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
 	cargo bench --profile optimized --workspace --bench client
 
 .PHONY: bench-changes
-bench-changes: build ## measure the throughput of a change feed, and its cost to writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
+bench-changes: $(benchmarked) ## measure the throughput of a change feed, and its cost to writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
 	cargo bench --profile optimized --workspace --bench changes
 
 .PHONY: bench-backup
-bench-backup: build ## compare backup with a checksum scan and restore with batch puts, and measure their memory and their effect on latency (MEGABYTES=1024)
+bench-backup: $(benchmarked) ## compare backup with a checksum scan and restore with batch puts, and measure their memory and their effect on latency (MEGABYTES=1024)
 	cargo bench --profile optimized --workspace --bench backup
 
 .PHONY: bench-large
-bench-large: build ## run YCSB A, C and E on data that exceeds the cache, beside etcd (MEGABYTES=500,5000 PARTS=raw,txn,etcd CLIENTS=64 SECONDS=3 REPEATS=3)
+bench-large: $(benchmarked) ## run YCSB A, C and E on data that exceeds the cache, beside etcd (MEGABYTES=500,5000 PARTS=raw,txn,etcd CLIENTS=64 SECONDS=3 REPEATS=3)
 	cargo bench --profile optimized --workspace --bench large
 
 .PHONY: bench-sql
@@ -345,11 +356,11 @@ bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, s
 	cargo bench --profile optimized --workspace --bench sql
 
 .PHONY: bench-raftstore
-bench-raftstore: build ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,awake,splits,snapshot REGIONS=1000 AWAKE=1000; OUT=dir for raftstore.json)
+bench-raftstore: $(benchmarked) ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,awake,splits,snapshot REGIONS=1000 AWAKE=1000; OUT=dir for raftstore.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench raftstore
 
 .PHONY: bench-scheduler
-bench-scheduler: build ## measure a scheduler with many regions (REGIONS=100000,1000000)
+bench-scheduler: $(benchmarked) ## measure a scheduler with many regions (REGIONS=100000,1000000)
 	cargo bench --profile optimized --workspace --bench scheduler
 
 .PHONY: bench-raft

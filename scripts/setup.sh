@@ -9,6 +9,7 @@
 #   raft-peer   protoc: the comparison with the `raft` crate, which generates its messages when it is built
 #   etcd-client protoc, and the messages that come with it: etcd's Rust client, which does the same
 #   etcd        etcd's server: the benchmark
+#   chart       gnuplot and jq, which draw the benchmarks' chart
 #   book        mdbook, which makes a book of docs/
 #   fixtures    xz, which unpacks the data directories of earlier releases
 #   browser     Chromium, for the tests of web pages
@@ -118,6 +119,10 @@ missing_packages() {
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
       monitoring) if ! has prometheus || ! has promtool; then echo prometheus; fi ;;
       api | notices) if ! has jq; then echo jq; fi ;;
+      chart)
+        if ! has gnuplot; then echo gnuplot-nox; fi
+        if ! has jq; then echo jq; fi
+        ;;
       python) if ! has python3; then echo python3; fi ;;
       dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
       dist-test)
@@ -144,7 +149,7 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }

@@ -27,17 +27,8 @@ pub enum Operation {
     Get,
 }
 
-impl Operation {
-    pub fn name(self) -> &'static str {
-        match self {
-            Operation::Put => "put",
-            Operation::Get => "get",
-        }
-    }
-}
-
 /// One measured phase.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Deserialize)]
 pub struct Phase {
     pub operations_per_second: f64,
     pub p50_micros: u64,
@@ -50,6 +41,16 @@ pub struct Phase {
     pub fewest: u64,
     /// Operations of the client that did most.
     pub most: u64,
+}
+
+impl Phase {
+    /// Shows the progress of a benchmark on standard error.
+    pub fn print(&self, name: &str) {
+        eprintln!("{name}: {:.0} ops/s", self.operations_per_second);
+        if let Some(error) = &self.first_error {
+            eprintln!("  errors: {}, first error: {error}", self.errors);
+        }
+    }
 }
 
 /// The phase of median throughput.

@@ -88,6 +88,11 @@ impl Members {
         .await
     }
 
+    /// `host:port` of each member's client service.
+    pub fn addresses(&self) -> Vec<String> {
+        self.clients.clone()
+    }
+
     /// Process ids of the members.
     pub fn pids(&self) -> Vec<u32> {
         self.processes.iter().map(Process::pid).collect()

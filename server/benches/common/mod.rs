@@ -3,8 +3,10 @@
 // Each benchmark compiles this module for itself and uses another part of it.
 #![allow(dead_code)]
 
+pub mod comparison;
 pub mod data;
 pub mod etcd;
+pub mod go;
 pub mod load;
 pub mod members;
 pub mod settings;

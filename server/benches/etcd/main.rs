@@ -1,15 +1,16 @@
 //! Throughput and latency against etcd on the same machine: `make bench-etcd`.
 //!
-//! Three etcd members and a cluster of three stores run side by side, with their data on the same disk and real fsync; while
-//! one is measured the other is idle (heartbeats only). The phases alternate (ours through the official client, etcd, ours
-//! through a thin client and through our own, ...), so that noise of the machine hits all of them, and the median of the repeats counts. The
-//! load is closed-loop: N clients, each with one request at a time, values of 128 bytes, 100,000 keys (reads ask for 10,000
-//! that exist). Every request goes to the leader, on either side. Both sides get the same number of HTTP/2 connections: one
-//! for each ten clients, as etcd's documentation uses its own benchmark tool. Reads are linearizable on both sides.
-//! Our own client puts the calls that wait on a connection into one message, for which etcd has no counterpart.
+//! Three etcd members and a cluster of three stores run side by side, with their data on the same disk and real fsync.
+//! One is idle while the other is measured. The phases alternate, so that the machine's noise affects all of them.
 //!
-//! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` ("1,16,64,256"), `OUT` (folder for `etcd.json` and for the
-//! data while it runs), `ETCD` (the binary). Without etcd it says so and ends with status 0.
+//! The load is closed-loop: each client has one request in flight. Values have 128 bytes, puts choose among 100,000
+//! keys, and reads among 10,000 that exist. Reads are linearizable on both sides.
+//!
+//! The Go clients run with their default settings, and etcd's is given all members. The Rust clients send every request
+//! to the leader, on one HTTP/2 connection for each ten clients, as etcd's own benchmark tool does.
+//!
+//! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` (1,16,64,256), `PARTS` (go,rust), `OUT` (directory
+//! for `etcd.json`, and for the data while it runs), `ETCD` (the program). Without etcd it says so and exits with 0.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -17,13 +18,14 @@ mod report;
 
 use std::time::{Duration, Instant};
 
-use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
+use common::go::{GoLoad, System};
+use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
 use common::members::{self, Members};
 use common::settings;
 use common::target::{Target, connect, own_client};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
-use report::{Measured, Report, Row, Side};
+use report::{Row, Side};
 use test_cluster::{Cluster, Options, process};
 use tikv_client::RawClient;
 
@@ -31,9 +33,15 @@ const WARM_UP: Duration = Duration::from_millis(700);
 /// The kernel counts processor time in hundredths of a second.
 const MICROS_PER_TICK: f64 = 10_000.0;
 
+/// The names of the operations. A scan reads 100 pairs, and only the Go clients run it.
+const OPERATIONS: [(&str, Option<Operation>); 3] =
+    [("put", Some(Operation::Put)), ("get", Some(Operation::Get)), ("scan", None)];
+
 struct Bench {
     cluster: Cluster,
     members: Members,
+    go: Option<GoLoad>,
+    has_rust_clients: bool,
     phase: Duration,
 }
 
@@ -49,9 +57,10 @@ async fn main() {
     };
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 4.0));
     let repeats: usize = settings::variable("REPEATS", 3).max(1);
-    let clients = settings::list("CLIENTS", &[1, 16, 64, 256]);
+    let (clients, parts) = (settings::list("CLIENTS", &[1, 16, 64, 256]), settings::parts(&["go", "rust"]));
     let out = settings::out_folder();
     let data = settings::data_folder(out.as_deref());
+    let go = parts.contains(&"go").then(GoLoad::build).flatten();
     println!("{}; load average {}", members::version(&binary), settings::load_average());
 
     let started = Instant::now();
@@ -60,51 +69,55 @@ async fn main() {
     let started = Instant::now();
     let cluster = Cluster::start_with(Options::default().parent(data)).await;
     println!("tinykv was ready after {:.1?}", started.elapsed());
-    let bench = Bench { cluster, members, phase };
+    let bench = Bench { cluster, members, go, has_rust_clients: parts.contains(&"rust"), phase };
     for side in [Side::Thin, Side::Etcd] {
         load::preload(&bench.targets(side, 32).await).await;
     }
-    let mut report = Report::default();
-    for operation in [Operation::Put, Operation::Get] {
+    let mut rows = Vec::new();
+    for operation in OPERATIONS {
         for &clients in &clients {
-            report.push(operation, clients, bench.row(operation, clients, repeats).await);
+            rows.push(bench.row(operation, clients, repeats).await);
         }
     }
-    println!("{}", report.table());
-    println!("load average {}", settings::load_average());
+    println!("{}\nload average {}", report::table(&rows), settings::load_average());
     if let Some(out) = out {
-        report.write_json(&out);
+        report::write_json(&rows, &out);
     }
 }
 
 impl Bench {
-    async fn row(&self, operation: Operation, clients: usize, repeats: usize) -> Row {
-        let mut row = Row::default();
+    async fn row(&self, (name, in_rust): (&'static str, Option<Operation>), clients: usize, repeats: usize) -> Row {
+        let mut row = Row { operation: name, clients, sides: Default::default() };
         for _ in 0..repeats {
-            for side in Side::ALL {
-                let measured = self.measure(side, operation, clients).await;
-                eprintln!(
-                    "{} {clients:>3} clients {side:?}: {:.0} ops/s",
-                    operation.name(),
-                    measured.phase.operations_per_second
-                );
-                if let Some(error) = &measured.phase.first_error {
-                    eprintln!("  errors: {}, first error: {error}", measured.phase.errors);
+            if let Some(go) = &self.go {
+                let (schedulers, members) = (self.cluster.scheduler_addrs(), self.members.addresses());
+                for (side, system) in
+                    Side::GO.into_iter().zip([System::TinyKv { schedulers }, System::Etcd { members }])
+                {
+                    self.measure(&mut row, side, async { go.run(system, name, clients, WARM_UP, self.phase) }).await;
                 }
-                row.push(side, measured);
+            }
+            if let Some(operation) = in_rust.filter(|_| self.has_rust_clients) {
+                for side in Side::RUST {
+                    let targets = self.targets(side, clients).await;
+                    self.measure(&mut row, side, load::run(&targets, operation, clients, WARM_UP, self.phase)).await;
+                }
             }
         }
         row
     }
 
-    async fn measure(&self, side: Side, operation: Operation, clients: usize) -> Measured {
-        let targets = self.targets(side, clients).await;
-        let (before, started) = (self.server_ticks(side), Instant::now());
-        let phase = load::run(&targets, operation, clients, WARM_UP, self.phase).await;
+    /// Runs a phase, and adds it to `row`.
+    async fn measure(&self, row: &mut Row, side: Side, phase: impl Future<Output = Phase>) {
+        let before = self.server_ticks(side);
+        let phase = phase.await;
         let ticks = self.server_ticks(side).saturating_sub(before) as f64;
+        phase.print(&format!("{} {:>3} clients {side:?}", row.operation, row.clients));
         // The ticks cover the warm-up as well, so the operations must too.
-        let operations = phase.operations_per_second * started.elapsed().as_secs_f64();
-        Measured { phase, server_micros: ticks * MICROS_PER_TICK / operations.max(1.0) }
+        let operations = phase.operations_per_second * (WARM_UP + self.phase).as_secs_f64();
+        let repeats = row.sides.entry(side).or_default();
+        repeats.server_micros.push(ticks * MICROS_PER_TICK / operations.max(1.0));
+        repeats.phases.push(phase);
     }
 
     /// Fresh connections for `clients` clients, all of them to the leader.
@@ -123,6 +136,7 @@ impl Bench {
                     Target::Thin { client, context: Box::new(located.context()) }
                 }
                 Side::Etcd => Target::Etcd(KvClient::new(connect(&self.members.leader().await).await)),
+                Side::Go | Side::EtcdGo => unreachable!("the Go program makes its own connections"),
             });
         }
         targets
@@ -130,8 +144,8 @@ impl Bench {
 
     fn server_ticks(&self, side: Side) -> u64 {
         let pids = match side {
-            Side::Etcd => self.members.pids(),
-            Side::Official | Side::Own | Side::Thin => {
+            Side::Etcd | Side::EtcdGo => self.members.pids(),
+            Side::Go | Side::Official | Side::Own | Side::Thin => {
                 (0..self.cluster.store_count()).filter_map(|store| self.cluster.store_pid(store)).collect()
             }
         };

@@ -1,138 +1,104 @@
 //! The table on the terminal and `etcd.json`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use comfy_table::{CellAlignment, Table, presets};
-use serde_json::json;
 
-use crate::common::load::{Operation, Phase};
+use crate::common::comparison::{self, Ratio};
+use crate::common::load::{Phase, median};
 
-/// Which client of ours stands against etcd's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A system, and the client through which it is measured. In the order of their phases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
+    Go,
+    EtcdGo,
     Official,
+    Etcd,
     Thin,
     Own,
-    Etcd,
 }
 
 impl Side {
-    pub const ALL: [Side; 4] = [Side::Official, Side::Etcd, Side::Thin, Side::Own];
+    pub const GO: [Side; 2] = [Side::Go, Side::EtcdGo];
+    pub const RUST: [Side; 4] = [Side::Official, Side::Etcd, Side::Thin, Side::Own];
+
+    fn name(self) -> &'static str {
+        match self {
+            Side::Go => "tinykv, client-go",
+            Side::EtcdGo => "etcd, Go client",
+            Side::Official => "tinykv, tikv-client",
+            Side::Etcd => "etcd, thin client",
+            Side::Thin => "tinykv, thin client",
+            Side::Own => "tinykv, own client",
+        }
+    }
+
+    /// For a side of ours: its client's name in `etcd.json`, and the side of etcd in the same language.
+    fn compared(self) -> Option<(&'static str, Side)> {
+        match self {
+            Side::Go => Some(("go", Side::EtcdGo)),
+            Side::Official => Some(("rust", Side::Etcd)),
+            Side::Thin => Some(("thin", Side::Etcd)),
+            Side::Own => Some(("own", Side::Etcd)),
+            Side::EtcdGo | Side::Etcd => None,
+        }
+    }
 }
 
-/// One phase, and the processor time that the servers used in it.
-#[derive(Clone, Debug)]
-pub struct Measured {
-    pub phase: Phase,
-    /// Microseconds of processor time in all server processes together, by operation.
-    pub server_micros: f64,
+/// The repeats of one side.
+#[derive(Default)]
+pub struct Repeats {
+    pub phases: Vec<Phase>,
+    /// For each phase: the CPU time of all servers, in microseconds per operation.
+    pub server_micros: Vec<f64>,
 }
 
 /// All phases of one operation and one number of clients.
-#[derive(Clone, Debug, Default)]
 pub struct Row {
-    official: Vec<Measured>,
-    thin: Vec<Measured>,
-    own: Vec<Measured>,
-    etcd: Vec<Measured>,
+    pub operation: &'static str,
+    pub clients: usize,
+    pub sides: BTreeMap<Side, Repeats>,
 }
 
-impl Row {
-    pub fn push(&mut self, side: Side, measured: Measured) {
-        match side {
-            Side::Official => self.official.push(measured),
-            Side::Thin => self.thin.push(measured),
-            Side::Own => self.own.push(measured),
-            Side::Etcd => self.etcd.push(measured),
+/// The table for people: one line for each side.
+pub fn table(rows: &[Row]) -> Table {
+    let mut table = Table::new();
+    table.load_style(presets::UTF8_FULL_CONDENSED);
+    let ratio = "to etcd (range)";
+    table.set_header(["operation", "clients", "system", "ops/s", "p50 ms", "p99 ms", ratio, "server µs/op", "errors"]);
+    for row in rows {
+        for (side, Repeats { phases, server_micros }) in &row.sides {
+            let (middle, mut server_micros) = (median(phases), server_micros.clone());
+            server_micros.sort_by(f64::total_cmp);
+            let ratio = side.compared().map(|(_, etcd)| Ratio::of(phases, &row.sides[&etcd].phases).to_string());
+            table.add_row([
+                row.operation.to_owned(),
+                row.clients.to_string(),
+                side.name().to_owned(),
+                format!("{:.0}", middle.operations_per_second),
+                millis(middle.p50_micros),
+                millis(middle.p99_micros),
+                ratio.unwrap_or_default(),
+                format!("{:.0}", server_micros[server_micros.len() / 2]),
+                phases.iter().map(|phase| phase.errors).sum::<u64>().to_string(),
+            ]);
         }
     }
+    table.column_iter_mut().skip(3).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    table
 }
 
-/// The results of a run.
-#[derive(Default)]
-pub struct Report {
-    rows: Vec<(Operation, usize, Row)>,
-}
-
-impl Report {
-    pub fn push(&mut self, operation: Operation, clients: usize, row: Row) {
-        self.rows.push((operation, clients, row));
-    }
-
-    /// The table for people: one line for each side.
-    pub fn table(&self) -> Table {
-        let mut table = Table::new();
-        table.load_style(presets::UTF8_FULL_CONDENSED);
-        table.set_header([
-            "operation",
-            "clients",
-            "system",
-            "ops/s",
-            "p50 ms",
-            "p99 ms",
-            "ratio",
-            "server µs/op",
-            "errors",
-        ]);
-        for (operation, clients, row) in &self.rows {
-            let theirs = median(&row.etcd).phase.operations_per_second;
-            let sides = [
-                ("tinykv, tikv-client", &row.official),
-                ("tinykv, thin client", &row.thin),
-                ("tinykv, own client", &row.own),
-                ("etcd", &row.etcd),
-            ];
-            for (system, phases) in sides {
-                let middle = median(phases);
-                let errors: u64 = phases.iter().map(|measured| measured.phase.errors).sum();
-                table.add_row([
-                    operation.name().to_owned(),
-                    clients.to_string(),
-                    system.to_owned(),
-                    format!("{:.0}", middle.phase.operations_per_second),
-                    millis(middle.phase.p50_micros),
-                    millis(middle.phase.p99_micros),
-                    format!("{:.2}", middle.phase.operations_per_second / theirs),
-                    format!("{:.0}", middle.server_micros),
-                    errors.to_string(),
-                ]);
+pub fn write_json(rows: &[Row], directory: &Path) {
+    let mut entries = Vec::new();
+    for Row { operation, clients, sides } in rows {
+        for (side, ours) in sides {
+            if let Some((client, etcd)) = side.compared() {
+                entries.push(comparison::entry(operation, *clients, client, &ours.phases, &sides[&etcd].phases));
             }
         }
-        for column in 3..9 {
-            if let Some(column) = table.column_mut(column) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
-        }
-        table
     }
-
-    /// Writes `etcd.json`: a list of {name, ours, theirs, ratio}, operations per second.
-    pub fn write_json(&self, folder: &Path) {
-        let mut list = Vec::new();
-        for (operation, clients, row) in &self.rows {
-            let theirs = median(&row.etcd).phase.operations_per_second;
-            for (suffix, phases) in [("", &row.official), (", thin client", &row.thin), (", own client", &row.own)] {
-                let ours = median(phases).phase.operations_per_second;
-                list.push(json!({
-                    "name": format!("{}, {clients} clients{suffix}", operation.name()),
-                    "ours": ours.round(),
-                    "theirs": theirs.round(),
-                    "ratio": (ours / theirs * 1000.0).round() / 1000.0,
-                }));
-            }
-        }
-        let path = folder.join("etcd.json");
-        let text = serde_json::to_string_pretty(&list).expect("invariant: a list of numbers and names is JSON");
-        std::fs::write(&path, text + "\n").unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
-        println!("wrote {}", path.display());
-    }
-}
-
-/// The phase of median throughput.
-fn median(phases: &[Measured]) -> &Measured {
-    let mut sorted: Vec<&Measured> = phases.iter().collect();
-    sorted.sort_by(|left, right| left.phase.operations_per_second.total_cmp(&right.phase.operations_per_second));
-    sorted[sorted.len() / 2]
+    comparison::write_json(&directory.join("etcd.json"), &entries);
 }
 
 fn millis(micros: u64) -> String {

@@ -12,6 +12,7 @@ mod common;
 mod servers;
 mod workload;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
@@ -103,9 +104,11 @@ async fn main() {
     let (sizes, etcd_limit) = (settings::list("MEGABYTES", &[500, 5000]), settings::variable("ETCD_MEGABYTES", 2000));
     let parent = settings::data_folder(settings::out_folder().as_deref());
     println!("load average {}", settings::load_average());
-    let mut speeds = table(&["data", "workload", "ops/s", "vs first size", "p99 ms", "errors"]);
+    let mut speeds = table(&["data", "workload", "ops/s", "vs first size", "vs raw", "p99 ms", "errors"]);
     let mut resources =
         table(&["data", "load MB/s", "regions after load", "write amplification", "stalls s", "peak MiB", "restart s"]);
+    // The throughput of the raw part, by size and workload.
+    let mut raw = BTreeMap::new();
     for part in settings::parts(&["raw", "txn", "etcd"]) {
         let etcd = members::find_binary().filter(|_| part == "etcd");
         if let Some(program) = &etcd {
@@ -126,12 +129,16 @@ async fn main() {
                 }
             }
             for (loaded, phases) in clusters.iter().zip(&results) {
-                let phase = median(phases);
+                let (phase, case) = (median(phases), (loaded.data.pairs, workload as usize));
+                if part == "raw" {
+                    raw.insert(case, phase.operations_per_second);
+                }
                 speeds.add_row([
                     loaded.name.clone(),
                     format!("{workload:?}"),
                     format!("{:.0}", phase.operations_per_second),
                     format!("{:.2}", phase.operations_per_second / median(&results[0]).operations_per_second),
+                    raw.get(&case).map(|raw| format!("{:.2}", phase.operations_per_second / raw)).unwrap_or_default(),
                     format!("{:.1}", phase.p99_micros as f64 / 1000.0),
                     phases.iter().map(|phase| phase.errors).sum::<u64>().to_string(),
                 ]);

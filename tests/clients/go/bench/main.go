@@ -1,0 +1,76 @@
+// The load generator of `make bench-etcd` and `make bench-txn` for the official Go clients of TiKV and etcd.
+//
+// One run measures one operation on one system, and prints the result as JSON. The benchmarks load the keys first.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/pingcap/log"
+)
+
+// The keys and values, as in server/benches/common/load.rs.
+const (
+	preloadedKeys = 10_000
+	putKeys       = 100_000
+	hotKeys       = 4
+	scannedPairs  = 100
+	valueBytes    = 128
+)
+
+// A store is a system under test, through its official client with default settings.
+type store interface {
+	put(ctx context.Context, key, value []byte) error
+	// get fails if the key is missing.
+	get(ctx context.Context, key []byte) error
+	// scan returns the number of pairs in [start, end).
+	scan(ctx context.Context, start, end []byte) (int, error)
+	// readAndWrite replaces the value if the key is unchanged since the read. It returns false after a conflict.
+	readAndWrite(ctx context.Context, key, value []byte) (bool, error)
+}
+
+func main() {
+	system := flag.String("system", "tinykv", "tinykv or etcd")
+	endpoints := flag.String("endpoints", "127.0.0.1:2379", "the schedulers or the etcd members, separated by commas")
+	name := flag.String("operation", "put", "put, get, scan, transaction or hot-transaction")
+	clients := flag.Int("clients", 1, "concurrent clients, each with one operation in flight")
+	warmUp := flag.Duration("warm-up", 700*time.Millisecond, "how long to run before measuring")
+	measured := flag.Duration("measure", 3*time.Second, "how long to measure")
+	flag.Parse()
+	if err := run(*system, strings.Split(*endpoints, ","), *name, *clients, *warmUp, *measured); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(system string, endpoints []string, name string, clients int, warmUp, measured time.Duration) error {
+	// client-go logs to standard output, which is for the result.
+	logger, properties, err := log.InitLoggerWithWriteSyncer(&log.Config{Level: "error"}, os.Stderr, os.Stderr)
+	if err != nil {
+		return err
+	}
+	log.ReplaceGlobals(logger, properties)
+	work, isKnown := operations[name]
+	if !isKnown {
+		return fmt.Errorf("unknown operation %q; see -help", name)
+	}
+	var target store
+	switch system {
+	case "tinykv":
+		target, err = connectTinyKV(endpoints, strings.HasSuffix(name, "transaction"))
+	case "etcd":
+		target, err = connectEtcd(endpoints)
+	default:
+		err = fmt.Errorf("unknown system %q; see -help", system)
+	}
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(measure(target, work, clients, warmUp, measured))
+}

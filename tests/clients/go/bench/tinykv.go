@@ -1,0 +1,66 @@
+// tinykv-rs through client-go.
+
+package main
+
+import (
+	"context"
+	"errors"
+
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/rawkv"
+	"github.com/tikv/client-go/v2/txnkv"
+)
+
+var errMissing = errors.New("a preloaded key is missing")
+
+// tinyKV has only the client that the operation needs, so that no other works in the background.
+type tinyKV struct {
+	raw          *rawkv.Client
+	transactions *txnkv.Client
+}
+
+func connectTinyKV(schedulers []string, isTransactional bool) (store, error) {
+	if isTransactional {
+		client, err := txnkv.NewClient(schedulers)
+		return tinyKV{transactions: client}, err
+	}
+	client, err := rawkv.NewClientWithOpts(context.Background(), schedulers)
+	return tinyKV{raw: client}, err
+}
+
+func (s tinyKV) put(ctx context.Context, key, value []byte) error {
+	return s.raw.Put(ctx, key, value)
+}
+
+func (s tinyKV) get(ctx context.Context, key []byte) error {
+	found, err := s.raw.Get(ctx, key)
+	if err == nil && found == nil {
+		return errMissing
+	}
+	return err
+}
+
+func (s tinyKV) scan(ctx context.Context, start, end []byte) (int, error) {
+	keys, _, err := s.raw.Scan(ctx, start, end, scannedPairs)
+	return len(keys), err
+}
+
+// readAndWrite is an optimistic transaction with one-phase commit.
+func (s tinyKV) readAndWrite(ctx context.Context, key, value []byte) (bool, error) {
+	txn, err := s.transactions.Begin()
+	if err != nil {
+		return false, err
+	}
+	txn.SetEnable1PC(true)
+	if _, err := txn.Get(ctx, key); err != nil {
+		return false, errors.Join(err, txn.Rollback())
+	}
+	if err := txn.Set(key, value); err != nil {
+		return false, errors.Join(err, txn.Rollback())
+	}
+	err = txn.Commit(ctx)
+	if tikverr.IsErrWriteConflict(err) {
+		return false, nil
+	}
+	return err == nil, err
+}
