@@ -10,13 +10,16 @@ use futures_channel::oneshot;
 use proto::{errorpb, kvrpcpb, metapb};
 use storage::{
     CasOutcome, CompareAndSwap, Engine, Error, Modify, RegionReader, Result,
-    ext::{Replica, SharedState},
+    ext::{
+        Replica, SharedState,
+        stages::{self, Stage},
+    },
     kv::{KvStorage, ReadFrom, Scope, WriteGuard},
 };
 
 use crate::{
     AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand,
-    ext::{flashback, lease::View},
+    ext::{flashback, lease::View, write_stages},
 };
 
 /// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that
@@ -64,13 +67,16 @@ impl<E: Engine> RaftStorage<E> {
     ) -> Result<Option<CasOutcome>> {
         self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
         let (sender, answer) = oneshot::channel();
+        let sent = self.router.leases().clock_time();
         let callback = Box::new(move |result| {
             drop(guard);
             // A client that has gone away does not wait for its answer.
-            let _gone = sender.send(result);
+            let _gone = sender.send((result, write_stages::milestones()));
         });
         self.router.write(WriteCommand { header: self.header(ctx), write, callback });
-        answer.await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)
+        let (result, milestones) = answer.await.map_err(|_| Error::Stopped)?;
+        stages::report(&write_stages::divide(sent, milestones, self.router.leases().clock_time()));
+        result.map_err(from_raftstore)
     }
 
     /// Reads under a lease, or else as `ask` does.
@@ -93,7 +99,7 @@ impl<E: Engine> RaftStorage<E> {
                     let _gone = sender.send(result);
                 });
                 ask(ReadCommand { header, callback });
-                answer.await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?
+                stages::during(Stage::ReadIndex, answer).await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?
             }
         };
         Ok(reader_of(read))

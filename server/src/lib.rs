@@ -11,6 +11,7 @@
 //! | [`transport`] | Sending Raft messages to other stores |
 //! | [`identity`] | The cluster id and store id on streams between stores |
 //! | [`status`], [`metrics`] | The status port |
+//! | `stopwatch`, `slow_log` | Timing the stages of requests, and logging slow ones |
 //! | [`blocking`] | The thread pool for work that would block connections |
 //! | [`ctl`] | The commands of `tinykv-ctl`; the store never calls them |
 //! | [`node`] | Assembling a store, start-up and shutdown |
@@ -38,10 +39,12 @@ pub mod node;
 pub mod process;
 mod remedies;
 pub mod service;
+mod slow_log;
 pub mod snapshot_folder;
 pub mod snapshots;
 pub mod status;
 pub mod stop;
+mod stopwatch;
 pub mod transport;
 
 #[cfg(not(without_compat))]

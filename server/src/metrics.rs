@@ -11,6 +11,12 @@ use std::time::Instant;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
 };
+use slog::Logger;
+use storage::ext::stages::Stage;
+
+use crate::config::SlowLogConfig;
+use crate::slow_log::{Finished, SlowLog};
+use crate::stopwatch::Stopwatch;
 
 /// Every command of the gRPC service that is counted. The name is the RPC's.
 macro_rules! commands {
@@ -152,6 +158,10 @@ pub struct Metrics {
     commands: Vec<CommandMetrics>,
     /// Commands that took longer than a second, by discriminant.
     slow: [AtomicU64; Command::ALL.len()],
+    /// The time in each stage, by discriminant.
+    stages: Vec<Histogram>,
+    slow_log: Option<SlowLog>,
+    slow_requests: IntCounter,
     /// Streams of `BatchCommands` that are open.
     pub batch_streams: IntGauge,
     /// Commands that came in through `BatchCommands`.
@@ -244,11 +254,16 @@ impl Metrics {
                 errors: errors.with_label_values(&[command.name()]),
             })
             .collect();
+        let stages = HistogramOpts::new("tinykv_stage_duration_seconds", "Time that a request spends in a stage");
+        let stages = registered(&registry, HistogramVec::new(stages.buckets(LATENCY_BUCKETS.to_vec()), &["stage"]));
         let counter = |name: &str, help: &str| registered(&registry, IntCounter::new(name, help));
         let gauge = |name: &str, help: &str| registered(&registry, IntGauge::new(name, help));
         let metrics = Self {
             commands,
             slow: std::array::from_fn(|_| AtomicU64::new(0)),
+            stages: Stage::ALL.iter().map(|stage| stages.with_label_values(&[stage.name()])).collect(),
+            slow_log: None,
+            slow_requests: counter("tinykv_slow_requests_total", "Requests that took at least slow-log.threshold"),
             batch_streams: gauge("tinykv_batch_streams", "Open BatchCommands streams"),
             batch_commands: counter("tinykv_batch_commands_total", "Requests received through BatchCommands"),
             answer_bytes: gauge("tinykv_answer_bytes", "Memory held by responses not yet written to a socket"),
@@ -359,10 +374,29 @@ impl Metrics {
         metrics
     }
 
+    /// The same, logging slow requests to `log`.
+    pub(crate) fn with_slow_log(self, config: &SlowLogConfig, log: &Logger) -> Self {
+        Self { slow_log: Some(SlowLog::new(config, log.clone())), ..self }
+    }
+
     /// Records one command that began at `start`.
     pub fn observe(&self, command: Command, start: Instant, failed: bool) {
+        self.observe_seconds(command, start.elapsed().as_secs_f64(), failed);
+    }
+
+    /// Records a command with its stages, and logs it if it was slow.
+    pub(crate) fn finish(&self, command: Command, region_id: u64, stopwatch: &Stopwatch, failed: bool) {
+        let (ended, Stopwatch { arrived, started, times }) = (Instant::now(), stopwatch);
+        self.observe_seconds(command, (ended - *started).as_secs_f64(), failed);
+        times.passed().for_each(|(stage, time)| self.stages[stage as usize].observe(time.as_secs_f64()));
+        let request = Finished { command, region_id, ended, total: ended - *arrived, times };
+        if self.slow_log.as_ref().is_some_and(|log| log.record(&request)) {
+            self.slow_requests.inc();
+        }
+    }
+
+    fn observe_seconds(&self, command: Command, seconds: f64, failed: bool) {
         let metrics = &self.commands[command as usize];
-        let seconds = start.elapsed().as_secs_f64();
         metrics.latency.observe(seconds);
         if seconds > 1.0 {
             self.slow[command as usize].fetch_add(1, Ordering::Relaxed);

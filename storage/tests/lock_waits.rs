@@ -1,5 +1,7 @@
 //! Pessimistic locks that wait: who gets a lock next, who gives up, who is stuck. Time is virtual.
 
+#[path = "support/conflicts.rs"]
+mod conflicts;
 #[path = "support/txn_fixture.rs"]
 mod txn_fixture;
 #[path = "support/virtual_time.rs"]

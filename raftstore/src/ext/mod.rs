@@ -24,6 +24,7 @@
 //! | [`recovery`] | Handles corrupted replicas, lost logs and lost majorities |
 //! | `replica_read` | Serves reads on followers |
 //! | `safe_points` | Persists the GC safe points |
+//! | `write_stages` | Measures where a write spends its time |
 
 pub mod consistency;
 mod data_events;
@@ -47,5 +48,7 @@ pub mod recovery;
 mod replica_read;
 mod safe_points;
 pub(crate) mod state;
+#[cfg(not(core_only))]
+pub(crate) mod write_stages;
 
 pub use hooks::admin::ExtensionCause;

@@ -53,6 +53,8 @@ pub(crate) struct Extensions {
     pub(super) is_corrupted: bool,
     /// The highest index that the peer has acknowledged and then turned out not to have.
     pub(super) acknowledged: u64,
+    #[cfg(not(core_only))]
+    pub(super) write_stages: super::write_stages::Records,
 }
 
 /// The extensions' part of a region in the apply worker.

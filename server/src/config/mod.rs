@@ -15,6 +15,7 @@
 
 mod rocksdb;
 mod settings;
+mod slow_log;
 mod units;
 mod upgrade;
 mod validate;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use rocksdb::RocksDbConfig;
 pub use settings::Settings;
+pub use slow_log::SlowLogConfig;
 pub use units::{ByteSize, Millis};
 
 /// The sections that cannot gain keys. [`Settings`] is the whole configuration.

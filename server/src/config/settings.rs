@@ -5,7 +5,7 @@ use std::path::Path;
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, LogConfig, RocksDbConfig, upgrade};
+use super::{Config, LogConfig, RocksDbConfig, SlowLogConfig, upgrade};
 use crate::{Error, Result};
 
 /// Everything that a store process is configured with.
@@ -18,6 +18,8 @@ pub struct Settings {
     pub log_format: Format,
     /// The section `[rocksdb]`.
     pub rocksdb: RocksDbConfig,
+    /// The section `[slow-log]`.
+    pub slow_log: SlowLogConfig,
 }
 
 /// The sections of a file.
@@ -26,6 +28,8 @@ pub struct Settings {
 pub(super) struct File {
     server: super::ServerConfig,
     log: Section,
+    #[serde(rename = "slow-log")]
+    slow_log: SlowLogConfig,
     storage: super::StorageConfig,
     rocksdb: RocksDbConfig,
     raftstore: super::RaftstoreConfig,
@@ -56,9 +60,10 @@ impl Settings {
         let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
         let file: File = toml::from_str(text).map_err(invalid)?;
         file.rocksdb.validate()?;
-        let (log_format, rocksdb, mut config) = (file.log.format, file.rocksdb.clone(), file.into());
+        let (log_format, rocksdb, slow_log) = (file.log.format, file.rocksdb.clone(), file.slow_log.clone());
+        let mut config = file.into();
         let warnings = upgrade::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
-        Ok((Self { config, log_format, rocksdb }, warnings))
+        Ok((Self { config, log_format, rocksdb, slow_log }, warnings))
     }
 
     /// The settings as a file that [`Settings::from_file`] reads.
@@ -68,6 +73,7 @@ impl Settings {
         toml::to_string_pretty(&File {
             server,
             log,
+            slow_log: self.slow_log.clone(),
             storage,
             rocksdb: self.rocksdb.clone(),
             raftstore,

@@ -98,7 +98,7 @@ pub async fn start<E: Engine>(
     engines: Engines<E>,
     Membership { ident, scheduler, scheduler_away }: Membership,
     extras: Vec<(&'static str, Arc<dyn EngineExtras>)>,
-    Settings { config, .. }: &Settings,
+    Settings { config, slow_log, .. }: &Settings,
     log: &Logger,
     at_end: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<Node> {
@@ -123,7 +123,7 @@ pub async fn start<E: Engine>(
     };
 
     readiness.set_not_ready("starting: loading the replicas");
-    let metrics = Arc::new(Metrics::new());
+    let metrics = Arc::new(Metrics::new().with_slow_log(slow_log, log));
     let identity = Identity { cluster_id: ident.cluster_id, store_id: ident.store_id };
     let dialer = Dialer { identity, security: ports.security().clone() };
     let (kv, surroundings) = (engines.kv.clone(), (&scheduler, &addresses, &metrics));

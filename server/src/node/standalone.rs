@@ -39,12 +39,12 @@ pub(super) fn limits(config: &Config) -> Limits {
 pub async fn start<E: Engine>(
     ports: Ports,
     engine: E,
-    Settings { config, .. }: &Settings,
+    Settings { config, slow_log, .. }: &Settings,
     log: &Logger,
     at_end: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<Node> {
     let (addr, status_addr) = (ports.addr(), ports.status_addr());
-    let metrics = Arc::new(Metrics::new());
+    let metrics = Arc::new(Metrics::new().with_slow_log(slow_log, log));
     let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
     let (servers, servers_stop) = stop::pair();
     let (reserve, data_dir) = (config.storage.reserve_space.0, &config.storage.data_dir);

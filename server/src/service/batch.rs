@@ -169,7 +169,8 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         self.metrics.batch_commands.inc_by(batch.requests.len() as u64);
         let parts = parts + batch.requests.len() * COMMAND_PARTS;
         let taken = self.room.as_ref().map(|room| room.next_message(parts)).transpose()?;
-        let message = Arc::new(Message { raw: self.raw.together(), txn: self.txn.clone(), _taken: taken });
+        let raw = self.raw.together();
+        let message = Arc::new(Message { txn: self.txn.arrived_at(raw.arrived), raw, _taken: taken });
         let commands = batch.request_ids.into_iter().zip(batch.requests);
         self.waiting.extend(commands.map(|(id, command)| Waiting { id, command, message: message.clone() }));
         Ok(())

@@ -6,6 +6,7 @@
 //! it in the pool for blocking work. [`RawKeys`] gives all of them API V2.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,6 +30,7 @@ use super::txn::TxnCommands;
 use super::walks::Walks;
 use super::{context, pages, panics};
 use crate::metrics::{Command, Metrics};
+use crate::stopwatch::Stopwatch;
 
 /// Batch gets up to this many keys are answered on the calling thread.
 const INLINE_KEYS: usize = 32;
@@ -44,6 +46,8 @@ pub struct RawCommands<S> {
     max_response_bytes: usize,
     walks: Walks,
     load_sink: Option<LoadSink>,
+    /// When the commands' message was read, if they have come in a batch.
+    pub(super) arrived: Option<Instant>,
     metrics: Arc<Metrics>,
 }
 
@@ -51,7 +55,8 @@ impl<S: AnyStorage> RawCommands<S> {
     /// Commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
         let store = RawStore::new(RawKeys::new(storage), limits, clock.clone());
-        Self { store, clock, cluster_id, max_response_bytes: 0, walks: Walks::default(), load_sink: None, metrics }
+        let walks = Walks::default();
+        Self { store, clock, cluster_id, max_response_bytes: 0, walks, load_sink: None, arrived: None, metrics }
     }
 
     /// Makes a scan or batch get fail if its keys and values exceed `max_response_bytes`; 0 = no limit.
@@ -74,7 +79,7 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// The same for commands that have all come by now: they share what can be shared.
     pub fn together(&self) -> Self {
-        Self { store: self.store.for_batch(), ..self.clone() }
+        Self { store: self.store.for_batch(), arrived: Some(Instant::now()), ..self.clone() }
     }
 
     /// The transactional commands over the same storage.
@@ -311,12 +316,12 @@ impl<S: AnyStorage> RawCommands<S> {
         F: FnOnce(Context) -> R,
         R: Future<Output = storage::Result<T>>,
     {
-        let start = Instant::now();
+        let mut stopwatch = Stopwatch::start(self.arrived);
         let ctx = ctx.unwrap_or_default();
         let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
         let has_decoded_bounds = !name.is_write() && matches!(Access::of(&ctx), Access::Keyspace(_));
         let result = match context::check(&ctx, self.cluster_id) {
-            Ok(()) => match panics::catch(name, command(ctx)).await {
+            Ok(()) => match stopwatch.time(pin!(panics::catch(name, command(ctx)))).await {
                 Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => Err(Failure::new(
                     self.store.storage().replica().on_corruption(region_id, peer, error),
                     name,
@@ -329,7 +334,7 @@ impl<S: AnyStorage> RawCommands<S> {
             },
             Err(text) => Err(Failure::Text(text)),
         };
-        self.metrics.observe(name, start, result.is_err());
+        self.metrics.finish(name, region_id, &stopwatch, result.is_err());
         result
     }
 

@@ -37,6 +37,7 @@ use crate::clock::SystemClock;
 pub use crate::compat::txn::LongRpc;
 
 use crate::metrics::{self, Metrics};
+use crate::stopwatch::Stopwatch;
 
 /// Commands on up to this many keys run on the calling thread.
 const INLINE_KEYS: usize = 256;
@@ -120,6 +121,8 @@ pub struct TxnCommands<S> {
     load_sink: Option<LoadSink>,
     /// `None` outside a cluster.
     pub(super) range_deletions: Option<Arc<client::RangeDeletionAnnouncer>>,
+    /// When the commands' message was read, if they have come in a batch.
+    arrived: Option<Instant>,
     metrics: Arc<Metrics>,
 }
 
@@ -127,7 +130,12 @@ impl<S: AnyStorage> TxnCommands<S> {
     /// Commands over `storage`. There must be no others for the same one: they keep each other's writes apart.
     pub fn new(storage: S, limits: Limits, cluster_id: u64, walks: Walks, metrics: Arc<Metrics>) -> Self {
         let store = TxnStore::new(storage, limits).with_waiting(Arc::new(SystemClock), LockWaits::default());
-        Self { store, cluster_id, walks, load_sink: None, range_deletions: None, metrics }
+        Self { store, cluster_id, walks, load_sink: None, range_deletions: None, arrived: None, metrics }
+    }
+
+    /// The same for the commands of one batch.
+    pub(super) fn arrived_at(&self, arrived: Option<Instant>) -> Self {
+        Self { arrived, ..self.clone() }
     }
 
     pub(super) fn with_load_sink(self, load_sink: Option<LoadSink>) -> Self {
@@ -159,18 +167,24 @@ impl<S: AnyStorage> TxnCommands<S> {
     }
 
     async fn answer<C: Rpc>(&self, mut request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
-        let start = Instant::now();
+        let mut stopwatch = Stopwatch::start(self.arrived);
         let ctx = AnyCommand::take_context(&mut request);
-        let answer = match context::check(&ctx, self.cluster_id) {
-            Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
-            Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
-                Some(answer) => answer,
-                None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
-                None if request.describe().keys.len() > INLINE_KEYS => self.run_aside(ctx, request, room.clone()).await,
-                None => self.run_here(ctx, request, room).await,
-            },
-        };
-        self.metrics.observe(C::NAME, start, answer.is_misplaced());
+        let region_id = ctx.region_id;
+        let running = pin!(async move {
+            match context::check(&ctx, self.cluster_id) {
+                Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
+                Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
+                    Some(answer) => answer,
+                    None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
+                    None if request.describe().keys.len() > INLINE_KEYS => {
+                        self.run_aside(ctx, request, room.clone()).await
+                    }
+                    None => self.run_here(ctx, request, room).await,
+                },
+            }
+        });
+        let answer = stopwatch.time(running).await;
+        self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
         answer
     }
 
@@ -190,15 +204,18 @@ impl<S: AnyStorage> TxnCommands<S> {
         room: &AnswerRoom,
         work: impl FnOnce(TxnStore<S>, Context) -> BoxFuture<'static, A>,
     ) -> A {
-        let start = Instant::now();
+        let (mut stopwatch, region_id) = (Stopwatch::start(self.arrived), ctx.region_id);
         let response = match context::check(&ctx, self.cluster_id) {
             Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
-            Ok(()) => match panics::catch(name, self.walks.run(room.client(), work(self.store.clone(), ctx))).await {
-                Ok(result) => result.unwrap_or_else(A::failed),
-                Err(message) => panics::response(name, message),
-            },
+            Ok(()) => {
+                let running = self.walks.run(room.client(), work(self.store.clone(), ctx));
+                match stopwatch.time(pin!(panics::catch(name, running))).await {
+                    Ok(result) => result.unwrap_or_else(A::failed),
+                    Err(message) => panics::response(name, message),
+                }
+            }
         };
-        self.metrics.observe(name, start, response.is_misplaced());
+        self.metrics.finish(name, region_id, &stopwatch, response.is_misplaced());
         response
     }
 

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Instant;
 
+use storage::ext::stages::{self, Stage, StageTimes};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::shares::Client;
@@ -32,8 +34,8 @@ impl Walks {
     /// # Errors
     /// None for now; a closed queue would be a stop.
     pub async fn turn(&self, client: Client) -> storage::Result<Turn> {
-        let permit = self.queue(client).acquire_owned().await.map_err(|_| storage::Error::Stopped)?;
-        Ok(Turn { permit })
+        let permit = stages::during(Stage::Queue, self.queue(client).acquire_owned()).await;
+        Ok(Turn { permit: permit.map_err(|_| storage::Error::Stopped)? })
     }
 
     /// Runs a future that may walk whenever it is its turn. While it waits for something else it has neither a turn nor a thread.
@@ -45,14 +47,20 @@ impl Walks {
         loop {
             let waker = Waker::from(bell.clone());
             let step = move || {
+                let mut times = StageTimes::default();
+                stages::reset();
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-                (polled, future)
+                (polled, future, stages::collect(&mut times), times)
             };
-            match self.turn(client).await?.walk(step).await? {
+            let (polled, rest, waiting_in, times) = self.turn(client).await?.walk(step).await?;
+            // The request's stopwatch does not see what was reported on the other thread.
+            stages::report(&times);
+            match (polled, waiting_in) {
                 (Poll::Ready(result), _) => return Ok(result),
-                (Poll::Pending, rest) => future = rest,
+                (Poll::Pending, Some(stage)) => stages::during(stage, bell.0.notified()).await,
+                (Poll::Pending, None) => bell.0.notified().await,
             }
-            bell.0.notified().await;
+            future = rest;
         }
     }
 
@@ -88,13 +96,18 @@ impl Turn {
     /// # Errors
     /// [`storage::Error::Stopped`] if the pool is closed.
     pub async fn walk<T: Send + 'static>(self, walk: impl FnOnce() -> T + Send + 'static) -> storage::Result<T> {
+        let queued = Instant::now();
         let work = move || {
+            let mut times = StageTimes::default();
+            times[Stage::Queue] = queued.elapsed();
             raftstore::threads::give_way();
             let result = walk();
             drop(self.permit);
-            result
+            (result, times)
         };
-        in_pool(work).await
+        let (result, times) = in_pool(work).await?;
+        stages::report(&times);
+        Ok(result)
     }
 }
 

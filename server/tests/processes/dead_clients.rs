@@ -134,3 +134,20 @@ async fn the_official_rust_client_clears_an_orphan_lock_and_spares_an_old_live_t
     live.commit("primary").await;
     assert_eq!(read("secondary").await.expect("it is committed"), Some(b"new".to_vec()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redoing_the_locks_of_a_dead_client_waits_once_and_not_for_each_key() {
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let (mut dead, keys) = (Doomed::begin(&cluster).await, ["a", "b", "c", "d", "e", "f"]);
+    for key in keys {
+        dead.lock(key, "a").await;
+    }
+    let mut redone = dead.client.transactions().begin(Mode::PESSIMISTIC).await.expect("begin");
+    redone.lock(keys[..3].iter().copied()).await.expect("lock");
+    for key in &keys[3..] {
+        redone.lock([*key]).await.expect("lock");
+    }
+    redone.commit().await.expect("commit");
+    let leader = cluster.number_of(&cluster.locate(b"a").await.address);
+    assert_eq!(cluster.metric(leader, "tinykv_stage_duration_seconds_count{stage=\"lock\"}").await, Some(1.0));
+}

@@ -44,6 +44,7 @@
 //! | `certificates` | a cluster with TLS under the official client: who may do what, and new certificates |
 //! | `released` | the data, flags, settings, routes and metrics of earlier releases still work |
 //! | `monitoring` | the alert rules and the Grafana dashboard, with a real Prometheus |
+//! | `slow_requests` | the slow-request log and the histograms of the stages |
 //! | `operations` | probes, JSON logs and log rotation |
 //! | `bad_input` | wrong requests and garbage on the ports |
 //! | `bad_start` | starts that must be refused |
@@ -97,6 +98,7 @@ mod released;
 mod scheduler_state;
 mod schedulers;
 mod silent_connections;
+mod slow_requests;
 mod snapshots;
 mod splits;
 mod sql;

@@ -281,3 +281,27 @@ async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
     let accounts = accounts.expect("batch get");
     assert_eq!((0..ACCOUNTS).map(|account| number(accounts.get(&key(account)))).sum::<i64>(), 100 * ACCOUNTS as i64);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_on_a_hot_key_lose_no_update_and_write_no_rollback() {
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let (client, attempts) = (cluster.client().await.transactions(), AtomicU64::new(0));
+    let increment = async |_| {
+        let attempt = client.transact(Mode::OPTIMISTIC, |txn| {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            Box::pin(async move {
+                let count = txn.get("hot").await?.map_or(0, |value| value.len());
+                txn.put("hot", "x".repeat(count + 1)).await
+            })
+        });
+        attempt.await
+    };
+    increment(0).await.expect("commit");
+    futures_util::future::try_join_all((1..20).map(increment)).await.expect("commit");
+    let value = client.snapshot().await.expect("snapshot").get("hot").await.expect("get");
+    assert_eq!(value.map(|value| value.len()), Some(20));
+    assert!(attempts.load(Ordering::Relaxed) > 20, "the transactions have not conflicted");
+    let leader = cluster.number_of(&cluster.locate(b"hot").await.address);
+    let rollbacks = cluster.metric(leader, "tinykv_command_duration_seconds_count{command=\"KvBatchRollback\"}").await;
+    assert_eq!(rollbacks, Some(0.0));
+}

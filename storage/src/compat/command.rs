@@ -199,7 +199,7 @@ pub trait Command: Clone + Send + Sync + 'static {
             read_ts: self.settles_ts(),
             newest_ts: self.newest_ts(),
             adds_data: self.adds_data(),
-            ext: Options { min_commit_ts, wait, shared_keys, feature },
+            ext: Options { min_commit_ts, wait, shared_keys, feature, ..Options::default() },
         }
     }
 

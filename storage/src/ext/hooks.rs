@@ -5,13 +5,15 @@
 //! | `TxnStore::new` | `on_start` | `async_commit`, `gc`, `in_memory_locks` |
 //! | each request | `check_request` | `pipelined`, `shared_locks` |
 //! | | `before_first_attempt` | `lock_wait`, `shared_locks` |
-//! | each attempt | `before_latches` | `async_commit`, which exempts `stale_read` |
+//! | each attempt | `before_latches` | `async_commit`, which exempts `stale_read`; `conflict_queue` |
+//! | | `on_latch_wait` | `stages` |
 //! | | `before_snapshot` | `flashback`, `in_memory_locks`, `stale_read` |
 //! | | `after_snapshot` | `async_commit` |
 //! | | `before_execute` | `pipelined`, `shared_locks` |
 //! | | `check_result` | `gc`, `lock_wait`, `shared_locks` |
-//! | | `before_write` | `flashback`, `in_memory_locks`, `lock_wait`; full disks |
-//! | each failed request | `on_error` | corruption reports |
+//! | | `before_write` | `conflict_queue`, `flashback`, `in_memory_locks`, `lock_wait`; full disks |
+//! | each failed request | `before_response` | `conflict_queue` |
+//! | | `on_error` | corruption reports |
 //! | `Prewrite` | `before_prewrite` | `async_commit` |
 //! | | `before_prewrite_key` | `shared_locks` |
 //! | `PessimisticLock` | `before_lock_key` | `shared_locks` |
@@ -27,8 +29,9 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use proto::kvrpcpb::{Context, LockInfo};
 
-pub(crate) use super::async_commit::prewrite::before_prewrite;
-pub(crate) use super::async_commit::{PendingCommit, before_latches};
+pub(crate) use super::async_commit::{PendingCommit, prewrite::before_prewrite};
+#[cfg(not(core_only))]
+pub(crate) use super::conflict_queue::before_response;
 use super::in_memory_locks::LockSnapshot;
 #[cfg(not(core_only))]
 pub(crate) use super::lock_wait::retry::before_first_attempt;
@@ -41,7 +44,7 @@ use crate::kv::{AnyStorage, Scope};
 use crate::mvcc::{Key, LockRecords, MvccTxn};
 use crate::txn::TxnStore;
 use crate::txn::command::{CommandKind, Input};
-use crate::txn::steps::Plan;
+use crate::txn::steps::{Covers, Plan};
 use crate::{Error, Modify, Reader, RegionReader, Result, space};
 
 /// Connects the extensions of a new store to the state of its Raft peers.
@@ -62,6 +65,25 @@ pub(crate) fn check_request<S: AnyStorage>(storage: &S, options: &Options) -> Re
         storage.replica().shared_state().features.require_format(proto::format::SECOND, feature)?;
     }
     Ok(())
+}
+
+/// Registers the command's read timestamp, and waits for the commits that must come first.
+pub(crate) async fn before_latches<S>(
+    store: &TxnStore<S>,
+    ctx: &Context,
+    plan: &Plan,
+    covers: Covers<'_>,
+) -> Result<()> {
+    super::async_commit::before_latches(&store.ext, &store.latches, ctx, plan, covers).await?;
+    #[cfg(not(core_only))]
+    super::conflict_queue::before_latches(&store.ext, ctx, plan).await;
+    Ok(())
+}
+
+/// The command waits for a latch until it is polled again.
+#[cfg(not(core_only))]
+pub(crate) fn on_latch_wait() {
+    super::stages::waits_in(super::stages::Stage::Latch);
 }
 
 /// Copies the in-memory locks, and may replace the `storage` to read from. For a stale read, also returns the snapshot.
@@ -161,6 +183,8 @@ pub(crate) fn before_write<S: AnyStorage>(
     if plan.kind == CommandKind::PessimisticLock && ext.in_memory_locks.keep(ctx, changes) {
         return None;
     }
+    #[cfg(not(core_only))]
+    super::conflict_queue::before_write(ext, ctx, plan);
     #[cfg(not(core_only))]
     admit_during_flashback(storage, ctx, plan);
     Some(guard)

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `async_commit` | async and one-phase commit, `max_ts` | hooks; the command `CheckSecondaryLocks` |
 //! | `change_feed` | the resolved timestamp of a feed | methods of `TxnStore` |
+//! | `conflict_queue` | retries of optimistic transactions, one at a time | hooks |
 //! | `custom_commands` | defining or wrapping a command in another crate | `TxnCommand` |
 //! | `delete_range`, `mvcc_info` | dropping a range; inspecting a key | their commands |
 //! | `flashback` | reverting a region to a timestamp | its commands; hooks |
@@ -15,6 +16,7 @@
 //! | `pipelined` | write buffers kept as locks | its commands; hooks; `whole_records.rs` |
 //! | `rc_check_ts` | the isolation level `RCCheckTS` | hooks |
 //! | `shared_locks` | several holders of one lock | hooks; `whole_records.rs` |
+//! | `stages` | where a request spends its time | a hook |
 //! | `stale_read` | reads without the leader | a hook |
 //!
 //! `hooks.rs` lists the calls that the core makes into them. They reach the Raft layer through [`Replica`].
@@ -25,6 +27,8 @@
 pub mod async_commit;
 #[cfg(not(core_only))]
 mod change_feed;
+#[cfg(not(core_only))]
+mod conflict_queue;
 #[cfg(not(core_only))]
 mod custom_commands;
 #[cfg(not(core_only))]
@@ -51,6 +55,8 @@ mod region_command;
 mod replica;
 pub(crate) mod shared_locks;
 #[cfg(not(core_only))]
+pub mod stages;
+#[cfg(not(core_only))]
 pub mod stale_read;
 mod whole_records;
 
@@ -68,7 +74,9 @@ pub(crate) struct Extensions {
     pub orphans: orphans::Orphans,
     #[cfg(not(core_only))]
     waits: lock_wait::LockWaits,
-    /// Without a timer, no request waits for a lock.
+    #[cfg(not(core_only))]
+    conflicts: conflict_queue::ConflictQueues,
+    /// Without a timer, no request waits for another transaction.
     #[cfg(not(core_only))]
     timer: Option<std::sync::Arc<dyn lock_wait::Timer>>,
     #[cfg(not(core_only))]

@@ -21,6 +21,9 @@ pub struct Options {
     pub shared_keys: Vec<Bytes>,
     /// The name of its feature, if that writes records of data format 2.
     pub feature: Option<&'static str>,
+    /// Whether it is the only write request of its transaction, so that delaying it blocks no other.
+    #[cfg(not(core_only))]
+    pub(crate) holds_no_locks: bool,
 }
 
 /// How a request waits for a blocking lock.
@@ -40,7 +43,12 @@ pub struct WaitPolicy {
 
 impl Options {
     pub(crate) fn of_prewrite(request: &PrewriteRequest) -> Self {
-        Self { min_commit_ts: requested_min_commit_ts(request), ..Self::default() }
+        Self {
+            min_commit_ts: requested_min_commit_ts(request),
+            #[cfg(not(core_only))]
+            holds_no_locks: request.try_one_pc && request.for_update_ts == 0,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn of_pessimistic_lock(request: &PessimisticLockRequest) -> Self {
@@ -54,6 +62,6 @@ impl Options {
         });
         let shared = request.mutations.iter().filter(|mutation| is_shared(mutation));
         let shared_keys: Vec<_> = shared.map(|mutation| mutation.key.clone()).collect();
-        Self { wait, feature: (!shared_keys.is_empty()).then_some("shared locks"), shared_keys, min_commit_ts: None }
+        Self { wait, feature: (!shared_keys.is_empty()).then_some("shared locks"), shared_keys, ..Self::default() }
     }
 }

@@ -107,6 +107,8 @@ impl LatchGuard {
             return Poll::Ready(());
         }
         queues.waiting.insert(self.id, context.waker().clone());
+        #[cfg(not(core_only))]
+        crate::ext::hooks::on_latch_wait();
         Poll::Pending
     }
 }

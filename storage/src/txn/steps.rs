@@ -78,7 +78,7 @@ impl<R: Reader> Attempt<R> {
 impl<S: AnyStorage> TxnStore<S> {
     /// Acquires the latches, takes a snapshot, and checks that the keys are in the region.
     pub(super) async fn begin(&self, ctx: &Context, plan: &Plan, covers: Covers<'_>) -> Result<Attempt<S::Reader>> {
-        hooks::before_latches(&self.ext, &self.latches, ctx, plan, covers).await?;
+        hooks::before_latches(self, ctx, plan, covers).await?;
         let latches = match &plan.range {
             _ if !plan.kind.writes() => None,
             Some(range) => match self.clamp_to_region(ctx, range).await? {
@@ -134,7 +134,7 @@ impl<S: AnyStorage> TxnStore<S> {
         plan: &Plan,
         covers: Covers<'_>,
     ) -> Result<(RegionReader<S::Reader>, LockRecords)> {
-        hooks::before_latches(&self.ext, &self.latches, ctx, plan, covers).await?;
+        hooks::before_latches(self, ctx, plan, covers).await?;
         let (region, locks) = self.snapshot(ctx, plan).await?;
         hooks::check_result(&self.ext, plan, &Input::new(&region, &locks, ctx, &Unlimited), Ok(&[]), &mut |_, _| {})?;
         Ok((region, locks))

@@ -69,6 +69,8 @@ impl<S: AnyStorage> TxnStore<S> {
             }
             self.run_once(ctx, &plan, command, quota, &mut |_, _| {}).await
         };
+        #[cfg(not(core_only))]
+        hooks::before_response(&self.ext, ctx, &plan, result.as_ref().err()).await;
         match (result, callbacks.reject) {
             (Err(Error::Key(error)), Some(reject)) => Ok(reject(*error)),
             (result, _) => result,

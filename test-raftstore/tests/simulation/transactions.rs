@@ -44,6 +44,7 @@ fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
     let succeeded = transactional.split(' ').chain(maintenance.split(' ')).chain(raw).chain(more_raw);
     let commits = ["conflict", "exists", "rolled back", "timed out", "undetermined"].map(|error| ("commit", error));
     let others = [("any", "cancelled"), ("lock", "timed out"), ("insert", "exists"), ("flashback", "timed out")];
+    assert!(calls.get(&("hot key", "waited")) > Some(&100), "stores have to queue the losers on hot keys: {calls:#?}");
     let format_2 = [("pipelined commit", "ok"), ("shared lock", "held together")];
     for wanted in succeeded.map(|call| (call, "ok")).chain(commits).chain(others).chain(format_2) {
         assert!(calls.contains_key(&wanted), "no run had {wanted:?}: {calls:#?}");

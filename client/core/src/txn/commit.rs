@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
-use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, PrewriteRequest};
+use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, PrewriteRequest};
 
 use super::locks::Fate;
 use super::{LOCK_LIFE, Transaction, WithPrimary};
@@ -35,6 +35,8 @@ enum Prewritten {
     Committed(u64),
     /// A store rejected a key, so the transaction can never commit.
     Rejected(Error),
+    /// The same, by a write conflict of an optimistic one-phase commit that was sent only once. It has left no lock.
+    Lost(Error),
 }
 
 impl<C: Cluster> Transaction<C> {
@@ -48,11 +50,18 @@ impl<C: Cluster> Transaction<C> {
     /// After [`Error::Undetermined`] the transaction may or may not be committed. After any other error, such as
     /// [`Error::Conflict`], [`Error::Exists`] or [`Error::TimedOut`], nothing is written.
     pub async fn commit(mut self) -> Result<u64> {
+        self.try_commit().await
+    }
+
+    /// [`commit`](Self::commit), after which the transaction may only be inspected.
+    pub(super) async fn try_commit(&mut self) -> Result<u64> {
         self.release_unconfirmed();
         let Some(primary) = self.primary() else { return Ok(self.start_ts()) };
         self.primary = Some(primary.clone());
         let committed = self.run_phases(&primary).await;
-        if committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_))) {
+        if !self.has_lost_in_one_phase
+            && committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_)))
+        {
             self.undo().await;
         }
         committed
@@ -83,6 +92,10 @@ impl<C: Cluster> Transaction<C> {
         };
         match prewritten {
             Prewritten::Rejected(error) => Err(error),
+            Prewritten::Lost(error) => {
+                self.has_lost_in_one_phase = true;
+                Err(error)
+            }
             Prewritten::Committed(commit_ts) => Ok(commit_ts),
             Prewritten::Promised(commit_ts) => {
                 self.commit_rest(commit_ts, None);
@@ -119,9 +132,14 @@ impl<C: Cluster> Transaction<C> {
                     promises.push(answer.min_commit_ts);
                     continue;
                 }
+                let is_whole = may_promise && part.len() == self.buffer.len();
+                let is_alone = is_whole && self.for_update_ts == 0 && !budget.is_retry && !budget.is_in_doubt;
                 for error in answer.errors {
                     match &error.locked {
                         Some(lock) => self.sender().make_way(lock, budget).await?,
+                        None if error.conflict.is_some() && is_alone => {
+                            return Ok(Prewritten::Lost(Error::of_key(self.start_ts(), error)));
+                        }
                         None => return Ok(Prewritten::Rejected(Error::of_key(self.start_ts(), error))),
                     }
                 }
@@ -145,6 +163,7 @@ impl<C: Cluster> Transaction<C> {
         let asserts = part.iter().any(|item| item.mutation.assertion() != Assertion::None);
         let check = PessimisticAction::DoPessimisticCheck as i32;
         PrewriteRequest {
+            context: Some(Context { task_id: self.task_id, ..Default::default() }),
             mutations: part.iter().map(|item| item.mutation.clone()).collect(),
             secondaries,
             primary_lock: primary,
@@ -218,7 +237,7 @@ impl<C: Cluster> Transaction<C> {
     }
 
     /// Removes the transaction's locks. A lock that cannot be reached expires.
-    async fn undo(mut self) {
+    async fn undo(&mut self) {
         self.sign_of_life = None;
         let (sender, start_version) = (self.sender(), self.start_ts());
         let written: Vec<Bytes> = self.buffer.keys().cloned().collect();

@@ -35,7 +35,7 @@ pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {
 }
 
 /// Whether nobody has heard of the transaction of a lock for longer than it may be silent.
-fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
+pub(super) fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
     current_ts == END_OF_TIME || physical(current_ts).saturating_sub(physical(lock.lock_version)) >= lock.lock_ttl
 }
 

@@ -104,8 +104,9 @@ impl<C: Cluster> TxnClient<C> {
     /// Runs `work` in a transaction, commits it, and returns the value of `work`.
     ///
     /// Write the closure as `|txn| Box::pin(async move { … })`. If it fails, the transaction is rolled back. After a
-    /// [retryable](Error::is_retryable) error of the closure or the commit, the client backs off and runs the closure
-    /// in a new transaction, so it should have no other side effects.
+    /// [retryable](Error::is_retryable) error of the closure or the commit, the client runs the closure again in a new
+    /// transaction, so it should have no other side effects. The client backs off first, except after the first
+    /// conflicts of a one-phase commit: stores let those transactions retry a hot key in the order of their age.
     ///
     /// # Errors
     /// The first error that is not retryable, or [`Error::TimedOut`] if the retries outlast the client's timeout.
@@ -115,17 +116,22 @@ impl<C: Cluster> TxnClient<C> {
         mode: Mode,
         mut work: impl for<'t> FnMut(&'t mut Transaction<C>) -> Work<'t, T>,
     ) -> Result<T> {
-        let mut budget = self.sender.budget();
+        let (mut budget, mut first_ts, mut immediate_retries) = (self.sender.budget(), None, IMMEDIATE_RETRIES);
         loop {
             let mut txn = self.begin(mode).await?;
-            let done = match work(&mut txn).await {
-                Ok(value) => txn.commit().await.map(|_| value),
+            txn.task_id = *first_ts.get_or_insert(txn.start_ts());
+            let (done, has_lost) = match work(&mut txn).await {
+                Ok(value) => (txn.try_commit().await.map(|_| value), txn.has_lost_in_one_phase),
                 Err(error) => {
                     txn.rollback().await;
-                    Err(error)
+                    (Err(error), false)
                 }
             };
             match done {
+                Err(error) if has_lost && immediate_retries > 0 => {
+                    immediate_retries -= 1;
+                    budget.check(&**self.sender.cluster(), &error.to_string())?;
+                }
                 Err(error) if error.is_retryable() => {
                     budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await?;
                 }
@@ -158,6 +164,9 @@ impl Item for WithPrimary {
         self.mutation.key.len() + self.mutation.value.len() + self.primary_len
     }
 }
+
+/// A transaction that loses more often is not being queued by the store, and backs off.
+const IMMEDIATE_RETRIES: u32 = 3;
 
 /// How long the lock of a transaction counts without a sign of life.
 const LOCK_LIFE: Duration = Duration::from_secs(3);

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, TxnHeartBeatRequest};
 
 use super::buffer::Write;
+use super::locks::is_expired;
 use super::{LOCK_LIFE, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::Budget;
@@ -52,14 +53,14 @@ impl<C: Cluster> Transaction<C> {
         let mut budget = self.sender().budget();
         loop {
             self.requested_ts = self.sender().timestamp(&mut budget).await?;
-            let asked = self.sender().cluster().now();
+            let (asked, waits) = (self.sender().cluster().now(), !self.has_met_dead_client);
             let request = |part: &[WithPrimary]| PessimisticLockRequest {
                 mutations: part.iter().map(|item| item.mutation.clone()).collect(),
                 primary_lock: primary.clone(),
                 start_version: self.start_ts(),
                 lock_ttl: self.lock_ttl(),
                 for_update_ts: self.requested_ts,
-                wait_timeout: LOCK_WAIT.as_millis() as i64,
+                wait_timeout: if waits { LOCK_WAIT.as_millis() as i64 } else { -1 },
                 return_values,
                 min_commit_ts: self.requested_ts + 1,
                 ..Default::default()
@@ -78,7 +79,10 @@ impl<C: Cluster> Transaction<C> {
             let has_waited = self.sender().cluster().now() - asked >= LOCK_WAIT / 2;
             for error in errors {
                 match &error.locked {
-                    Some(lock) if has_waited => _ = self.sender().settle(lock, &mut budget).await?,
+                    Some(lock) if has_waited || !waits => {
+                        let is_gone = self.sender().settle(lock, &mut budget).await?;
+                        self.has_met_dead_client = is_gone && is_expired(lock, self.requested_ts);
+                    }
                     Some(lock) => self.sender().make_way(lock, &mut budget).await?,
                     // The next attempt has a newer timestamp, and sees the conflicting write.
                     None if error.conflict.is_some() => {

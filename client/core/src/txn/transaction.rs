@@ -43,13 +43,32 @@ pub struct Transaction<C> {
     pub(super) unconfirmed: BTreeSet<Bytes>,
     /// Heartbeats are sent while this exists.
     pub(super) sign_of_life: Option<Arc<()>>,
+    /// In `transact`, the start timestamp of the first attempt, by which stores order contending transactions; else 0.
+    pub(super) task_id: u64,
+    /// A store has rejected its only prewrite, a one-phase commit, with a write conflict. It has then left no lock.
+    pub(super) has_lost_in_one_phase: bool,
+    /// It has removed an expired lock. The next blocking lock is probably of the same dead client, so it does not wait.
+    pub(super) has_met_dead_client: bool,
 }
 
 impl<C: Cluster> Transaction<C> {
     pub(super) fn new(snapshot: Snapshot<C>, mode: Mode) -> Self {
         let began = snapshot.sender().cluster().now();
         let (buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life) = Default::default();
-        Self { snapshot, mode, began, buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life }
+        Self {
+            snapshot,
+            mode,
+            began,
+            buffer,
+            primary,
+            for_update_ts,
+            requested_ts,
+            unconfirmed,
+            sign_of_life,
+            task_id: 0,
+            has_lost_in_one_phase: false,
+            has_met_dead_client: false,
+        }
     }
 
     /// The start timestamp, which identifies the transaction and at which it reads.

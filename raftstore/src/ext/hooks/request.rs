@@ -59,7 +59,9 @@ pub(crate) fn after_batch<E: Engine>(peer: &Peer<E>, replaced: &[Bytes]) {
     peer.context.locks.forget(peer.region.id, replaced);
 }
 
-/// The round's writes are proposed, none of them before the time `started`.
-pub(crate) fn after_writes<E: Engine>(peer: &mut Peer<E>, started: u64) {
+/// The round's writes are proposed after the index `last`, none of them before the time `started`.
+pub(crate) fn after_writes<E: Engine>(peer: &mut Peer<E>, last: u64, started: u64) {
+    #[cfg(not(core_only))]
+    peer.record_proposals(last);
     peer.track_write(started);
 }

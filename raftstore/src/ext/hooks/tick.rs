@@ -83,6 +83,8 @@ pub(crate) fn before_ready<E: Engine>(peer: &mut Peer<E>) {
 /// The round's `Ready`s are handled.
 pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
     peer.finish_drain();
+    #[cfg(not(core_only))]
+    peer.record_milestones();
 }
 
 /// The poller is about to dispatch the round's effects.

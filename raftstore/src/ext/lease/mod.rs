@@ -167,6 +167,8 @@ pub struct Leases<E: Engine> {
     /// Replaced as a whole when a lease is opened or closed. `None` once the store has stopped.
     readable: ArcSwapOption<Readable<E>>,
     timing: OnceLock<Timing>,
+    /// The clock of `timing`, also if the settings leave no time for a lease.
+    clock: OnceLock<Arc<dyn Clock>>,
     /// See [`Config::restart_delay_ticks`].
     restart_delay_ticks: OnceLock<u64>,
     metrics: Arc<Metrics>,
@@ -181,8 +183,8 @@ pub struct LocalRead<S> {
 impl<E: Engine> Leases<E> {
     pub(crate) fn new(kv: E, metrics: Arc<Metrics>) -> Self {
         let readable = Readable { kv, leases: OrdMap::new() };
-        let (timing, restart_delay_ticks) = (OnceLock::new(), OnceLock::new());
-        Leases { readable: ArcSwapOption::from_pointee(readable), timing, restart_delay_ticks, metrics }
+        let (timing, clock, restart_delay_ticks) = Default::default();
+        Leases { readable: ArcSwapOption::from_pointee(readable), timing, clock, restart_delay_ticks, metrics }
     }
 
     /// The KV engine, until the store stops.
@@ -200,6 +202,7 @@ impl<E: Engine> Leases<E> {
     /// From now on leaders of this store have leases of this length ([`Config::lease`]). Without
     /// this call, and without any length, they have none. A second call changes nothing.
     pub fn start(&self, clock: Arc<dyn Clock>, length: Duration) {
+        let _ = self.clock.set(clock.clone());
         if !length.is_zero() {
             let length = length.as_nanos() as u64;
             let mut envelope = Envelope::default();
@@ -221,6 +224,12 @@ impl<E: Engine> Leases<E> {
     /// The store's time; 0 without a clock.
     pub(crate) fn now(&self) -> u64 {
         self.timing.get().map_or(0, |timing| timing.clock.now())
+    }
+
+    /// The store's time for measurements, which does not depend on leases being enabled.
+    #[cfg(not(core_only))]
+    pub(crate) fn clock_time(&self) -> u64 {
+        self.clock.get().map_or(0, |clock| clock.now())
     }
 
     /// The longest lease that this store's settings allow, in nanoseconds; 0 if there are no leases.

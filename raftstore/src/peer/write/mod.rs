@@ -103,7 +103,7 @@ impl<E: Engine> Peer<E> {
         }
         self.propose_batch(batch);
         if self.node.raft.last_index() > last {
-            hooks::after_writes(self, started);
+            hooks::after_writes(self, last, started);
         }
     }
 

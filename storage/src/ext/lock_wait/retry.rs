@@ -8,6 +8,7 @@ use proto::kvrpcpb::{Context, Deadlock, KeyError, LockInfo, write_conflict::Reas
 
 use super::{LockWaits, Sleep, Timer, WAKE_UP_DELAY, WaitOutcome, Waiter, Written};
 use crate::ext::shared_locks::reservations;
+use crate::ext::stages::{Stage, during};
 use crate::ext::{Extensions, WaitPolicy};
 use crate::kv::AnyStorage;
 use crate::mvcc::{Write, WriteKind};
@@ -18,7 +19,7 @@ use crate::txn::{TxnStore, key_error};
 use crate::{Error, Result};
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// Lets requests wait for locks. Otherwise they are rejected at once, and clients retry.
+    /// Lets requests wait for locks and for contended keys. Otherwise they are rejected at once, and clients retry.
     pub fn with_waiting(mut self, timer: Arc<dyn Timer>, waits: LockWaits) -> Self {
         (self.ext.timer, self.ext.waits) = (Some(timer), waits);
         self
@@ -58,8 +59,8 @@ impl Retries<'_> {
             let result = store.run_once(ctx, plan, command.clone(), quota, &mut on_locked).await;
             let has_yielded = result.as_ref().is_err_and(reservations::has_yielded);
             let should_retry = match waiter {
-                Some(waiter) => self.wait_in_queue(waiter).await,
-                None => Ok(has_yielded && self.pause().await),
+                Some(waiter) => during(Stage::Lock, self.wait_in_queue(waiter)).await,
+                None => Ok(has_yielded && during(Stage::Lock, self.pause()).await),
             };
             match should_retry {
                 Ok(true) => {}

@@ -13,6 +13,7 @@ use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
 use storage::ext::lock_wait::LockWaits;
+use storage::ext::stages::{self, Stage};
 use storage::raw::Limits;
 use storage::txn::TxnStore;
 
@@ -120,7 +121,11 @@ impl Simulation {
             self.ext.transactions.desk.gc.tell(service.commands.safe_point());
         }
         self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
+        stages::reset();
         self.ext.transactions.tasks.poll(task);
+        if stages::collect(&mut Default::default()) == Some(Stage::Conflict) {
+            self.ext.transactions.desk.count_call("hot key", "waited");
+        }
         if let Some((id, details)) = self.ext.transactions.desk.violation.take() {
             return Err(Broken::safety(id, details));
         }

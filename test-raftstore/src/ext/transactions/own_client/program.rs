@@ -15,7 +15,7 @@ use std::ops::{Bound, RangeBounds};
 use bytes::Bytes;
 use client_core::txn::Mode;
 use client_core::{Error, Pair, Snapshot, Transaction};
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, future::join_all};
 use send_wrapper::SendWrapper;
 
 use super::super::desk::Desk;
@@ -68,8 +68,10 @@ pub(crate) async fn commit(process: &Process, txn: Transaction<World>) -> Result
 
 /// One transaction, or one snapshot, over `keys`, which are sorted and contiguous in the key space of the run.
 pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
-    if process.rng.chance(150) {
-        return run_retried(process, keys).await;
+    match process.rng.below(100) {
+        0..3 => return rush(process, keys).await,
+        3..18 => return run_retried(process, keys, Calls::Random).await,
+        _ => {}
     }
     let Some(mut txn) = begin(process).await else { return };
     let mut model = Model::new(process, keys, txn.start_ts());
@@ -89,9 +91,28 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
     }
 }
 
-/// The same through `transact`, which must never repeat a transaction that may have committed.
-async fn run_retried(process: &mut Process, keys: &[Bytes]) {
-    let (client, mode, desk) = (process.transactions(), draw_mode(&mut process.rng), process.desk.clone());
+/// Several concurrent transactions on the same one or two keys, which makes stores queue the losers.
+async fn rush(process: &mut Process, keys: &[Bytes]) {
+    let hot = &keys[..keys.len().min(process.rng.within(1..=2) as usize)];
+    let mut rivals: Vec<_> = (0..process.rng.within(4..=8)).map(|_| process.fork()).collect();
+    join_all(rivals.iter_mut().map(|rival| run_retried(rival, hot, Calls::ReadAndWrite))).await;
+}
+
+/// What the work of `transact` does.
+#[derive(Clone, Copy)]
+enum Calls {
+    Random,
+    /// Optimistic, and with one-phase commit where the regions allow it.
+    ReadAndWrite,
+}
+
+/// One transaction through `transact`, which must never repeat a transaction that may have committed.
+async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
+    let mode = match calls {
+        Calls::Random => draw_mode(&mut process.rng),
+        Calls::ReadAndWrite => Mode::OPTIMISTIC,
+    };
+    let (client, desk) = (process.transactions(), process.desk.clone());
     let (began, last) = (desk.history().stamp(), std::cell::Cell::new(None));
     // The work of `transact` may borrow only the transaction, so it gets a handle of its own.
     let mut prepare = |txn: &Transaction<World>| {
@@ -107,7 +128,11 @@ async fn run_retried(process: &mut Process, keys: &[Bytes]) {
             let (mut process, keys) = prepare(txn);
             Box::pin(SendWrapper::new(async move {
                 let start_ts = txn.start_ts();
-                Model::new(&mut process, &keys, start_ts).make_calls(txn).await;
+                let mut model = Model::new(&mut process, &keys, start_ts);
+                match calls {
+                    Calls::Random => model.make_calls(txn).await,
+                    Calls::ReadAndWrite => model.read_and_write(txn).await?,
+                }
                 process.desk.history().of(start_ts).primary = txn.primary();
                 Ok(())
             }))
@@ -160,6 +185,16 @@ impl<'a> Model<'a> {
                 stray.show()
             );
         }
+    }
+
+    async fn read_and_write(&mut self, txn: &mut Transaction<World>) -> Result<(), Error> {
+        for _ in 0..self.keys.len() {
+            let (key, value) = (self.draw_key(), self.draw_value());
+            self.saw(&key, txn.get(key.clone()).await?);
+            txn.put(key.clone(), value.clone()).await?;
+            self.wrote(txn, key, Some(value));
+        }
+        Ok(())
     }
 
     async fn make_call(&mut self, txn: &mut Transaction<World>) {
