@@ -209,7 +209,8 @@ impl<S: AnyStorage> TxnCommands<S> {
             Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
             Ok(()) => {
                 let running = self.walks.run(room.client(), work(self.store.clone(), ctx));
-                match stopwatch.time(pin!(panics::catch(name, running))).await {
+                // Boxed, so that this rare path does not enlarge the future of every batched command.
+                match stopwatch.time(Box::pin(panics::catch(name, running)).as_mut()).await {
                     Ok(result) => result.unwrap_or_else(A::failed),
                     Err(message) => panics::response(name, message),
                 }
