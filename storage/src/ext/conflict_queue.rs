@@ -4,7 +4,7 @@
 //! has clients. So one loser has the key's *turn*, and gets its write conflict at once. The responses to the others are
 //! delayed, and each write of the key passes the turn to the oldest of them. Its retry then overlaps that write.
 //!
-//! Only a *hot* key delays requests: one whose losers have been followed by a write several times in a row. On most
+//! Only a *hot* key delays requests: one whose losers have been followed by a write several times. On most
 //! keys, such as the head of a job queue, they do not come back, and would wait in vain.
 //!
 //! A client may give all attempts of a transaction the same `task_id`: the `start_ts` of the first. The transaction
@@ -40,7 +40,7 @@ const TURN_MS: u64 = 20;
 const LONGEST_DELAY_MS: u64 = 500;
 /// Half the commands that a `BatchCommands` stream runs by default, so that the waiters leave room for the others.
 const MOST_WAITING: usize = 512;
-/// The writes in a row, each during a turn and with a retry as its winner or a loser, that make a key hot.
+/// The writes that make a key hot, unless a turn expires first. Each must end a turn in which a retry won or lost.
 const HOT_STREAK: u32 = 3;
 
 /// The queues of one store. Clones share them.
@@ -125,10 +125,8 @@ pub(crate) async fn before_response(ext: &Extensions, ctx: &kvrpcpb::Context, pl
 fn contender<'a>(ext: &'a Extensions, ctx: &kvrpcpb::Context, plan: &Plan) -> Option<(Contender, &'a dyn Timer)> {
     let start_ts = plan.start_ts.filter(|_| plan.ext.holds_no_locks)?;
     let task_id = (ctx.task_id != 0).then_some(ctx.task_id);
-    Some((
-        Contender { task_id, age: task_id.unwrap_or(start_ts), may_be_retry: may_be_retry(ctx, plan) },
-        ext.timer.as_deref()?,
-    ))
+    let contender = Contender { task_id, age: task_id.unwrap_or(start_ts), may_be_retry: may_be_retry(ctx, plan) };
+    Some((contender, ext.timer.as_deref()?))
 }
 
 /// False for a transaction's first attempt, which is no evidence that losers come back.

@@ -231,3 +231,16 @@ fn a_repeated_one_phase_commit_succeeds_during_another_transaction_s_turn() {
     };
     run(&clients.world, vec![Box::pin(scenario)]);
 }
+
+#[test]
+fn only_a_younger_transaction_waits_for_the_end_of_a_turn() {
+    for (holder, is_older) in [(1, true), (u64::MAX, false)] {
+        let clients = Clients::new().heat();
+        let scenario = async {
+            assert!(is_conflict(&clients.send(one_phase(&["a"], 1), holder).await));
+            let latency = clients.increment(&["a"], true).await;
+            assert_eq!(latency > TURN / 2, is_older, "{latency} µs during the turn of task {holder}");
+        };
+        run(&clients.world, vec![Box::pin(scenario)]);
+    }
+}
