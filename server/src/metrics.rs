@@ -158,7 +158,7 @@ pub struct Metrics {
     commands: Vec<CommandMetrics>,
     /// Commands that took longer than a second, by discriminant.
     slow: [AtomicU64; Command::ALL.len()],
-    /// The time in each stage, by discriminant.
+    /// The time in each stage, by discriminant, and then the time in none.
     stages: Vec<Histogram>,
     slow_log: Option<SlowLog>,
     slow_requests: IntCounter,
@@ -235,7 +235,7 @@ impl Metrics {
     pub fn new() -> Self {
         let registry = Registry::new();
         let latency = HistogramVec::new(
-            HistogramOpts::new("tinykv_command_duration_seconds", "Time from a request's arrival to its response")
+            HistogramOpts::new("tinykv_command_duration_seconds", "Time from a request's start to its response")
                 .buckets(LATENCY_BUCKETS.to_vec()),
             &["command"],
         );
@@ -255,13 +255,15 @@ impl Metrics {
             })
             .collect();
         let stages = HistogramOpts::new("tinykv_stage_duration_seconds", "Time that a request spends in a stage");
-        let stages = registered(&registry, HistogramVec::new(stages.buckets(LATENCY_BUCKETS.to_vec()), &["stage"]));
+        let stages = stages.buckets([&LATENCY_BUCKETS[..], &[5.0, 10.0, 30.0]].concat());
+        let stages = registered(&registry, HistogramVec::new(stages, &["stage"]));
+        let stage_names = Stage::ALL.iter().map(|stage| stage.name()).chain(["other"]);
         let counter = |name: &str, help: &str| registered(&registry, IntCounter::new(name, help));
         let gauge = |name: &str, help: &str| registered(&registry, IntGauge::new(name, help));
         let metrics = Self {
             commands,
             slow: std::array::from_fn(|_| AtomicU64::new(0)),
-            stages: Stage::ALL.iter().map(|stage| stages.with_label_values(&[stage.name()])).collect(),
+            stages: stage_names.map(|name| stages.with_label_values(&[name])).collect(),
             slow_log: None,
             slow_requests: counter("tinykv_slow_requests_total", "Requests that took at least slow-log.threshold"),
             batch_streams: gauge("tinykv_batch_streams", "Open BatchCommands streams"),
@@ -388,8 +390,14 @@ impl Metrics {
     pub(crate) fn finish(&self, command: Command, region_id: u64, stopwatch: &Stopwatch, failed: bool) {
         let (ended, Stopwatch { arrived, started, times }) = (Instant::now(), stopwatch);
         self.observe_seconds(command, (ended - *started).as_secs_f64(), failed);
-        times.passed().for_each(|(stage, time)| self.stages[stage as usize].observe(time.as_secs_f64()));
-        let request = Finished { command, region_id, ended, total: ended - *arrived, times };
+        let total = ended - *arrived;
+        let mut other = total;
+        for (stage, time) in times.passed() {
+            self.stages[stage as usize].observe(time.as_secs_f64());
+            other = other.saturating_sub(time);
+        }
+        self.stages[Stage::ALL.len()].observe(other.as_secs_f64());
+        let request = Finished { command, region_id, failed, ended, total, times, other };
         if self.slow_log.as_ref().is_some_and(|log| log.record(&request)) {
             self.slow_requests.inc();
         }

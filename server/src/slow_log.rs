@@ -27,9 +27,12 @@ pub(crate) struct SlowLog {
 pub(crate) struct Finished<'a> {
     pub command: Command,
     pub region_id: u64,
+    pub failed: bool,
     pub ended: Instant,
     pub total: Duration,
     pub times: &'a StageTimes,
+    /// The part of `total` that is in no stage.
+    pub other: Duration,
 }
 
 #[derive(Default)]
@@ -52,7 +55,8 @@ impl SlowLog {
         let admitted = self.limit.lock().unwrap_or_else(PoisonError::into_inner).admit(request.ended);
         if let Some(suppressed) = admitted {
             warn!(self.log, "slow request"; "command" => request.command.name(), "region" => request.region_id,
-                "total_ms" => millis(request.total), Stages(request), "suppressed" => suppressed);
+                "failed" => request.failed, "total_ms" => millis(request.total), Stages(request),
+                "suppressed" => suppressed);
         }
         true
     }
@@ -77,8 +81,7 @@ struct Stages<'a>(&'a Finished<'a>);
 
 impl KV for Stages<'_> {
     fn serialize(&self, _: &Record<'_>, serializer: &mut dyn Serializer) -> slog::Result {
-        let Finished { total, times, .. } = self.0;
-        let other = total.saturating_sub(times.passed().map(|(_, time)| time).sum());
+        let Finished { times, other, .. } = *self.0;
         let fields: Vec<_> =
             times.passed().map(|(stage, time)| (stage.name(), time)).chain([("other", other)]).collect();
         // slog serialises the fields of a line from the last to the first.

@@ -31,6 +31,15 @@ impl fmt::Display for Ratio {
     }
 }
 
+/// The sides in the order of a repeat. Every other repeat is reversed, so that no side always follows the same one.
+pub fn in_turn<T>(repeat: usize, sides: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut sides = Vec::from_iter(sides);
+    if repeat % 2 == 1 {
+        sides.reverse();
+    }
+    sides
+}
+
 /// One comparison with etcd, for [`write_json`]. `client` is `go`, `rust`, `thin` or `own`.
 pub fn entry(operation: &str, clients: usize, client: &str, ours: &[Phase], theirs: &[Phase]) -> Value {
     let Ratio { median: ratio, lowest, highest } = Ratio::of(ours, theirs);

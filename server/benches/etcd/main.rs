@@ -6,8 +6,9 @@
 //! The load is closed-loop: each client has one request in flight. Values have 128 bytes, puts choose among 100,000
 //! keys, and reads among 10,000 that exist. Reads are linearizable on both sides.
 //!
-//! The Go clients run with their default settings, and etcd's is given all members. The Rust clients send every request
-//! to the leader, on one HTTP/2 connection for each ten clients, as etcd's own benchmark tool does.
+//! The Go clients run with their default settings, and etcd's is given all members, so two thirds of its requests pass
+//! a follower. The Rust clients send every request to the leader, on one HTTP/2 connection for each ten clients, as
+//! etcd's own benchmark tool does. client-go and our own client batch their calls, for which etcd has no counterpart.
 //!
 //! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` (1,16,64,256), `PARTS` (go,rust), `OUT` (directory
 //! for `etcd.json`, and for the data while it runs), `ETCD` (the program). Without etcd it says so and exits with 0.
@@ -18,6 +19,7 @@ mod report;
 
 use std::time::{Duration, Instant};
 
+use common::comparison::in_turn;
 use common::go::{GoLoad, System};
 use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
 use common::members::{self, Members};
@@ -88,17 +90,16 @@ async fn main() {
 impl Bench {
     async fn row(&self, (name, in_rust): (&'static str, Option<Operation>), clients: usize, repeats: usize) -> Row {
         let mut row = Row { operation: name, clients, sides: Default::default() };
-        for _ in 0..repeats {
+        for repeat in 0..repeats {
             if let Some(go) = &self.go {
                 let (schedulers, members) = (self.cluster.scheduler_addrs(), self.members.addresses());
-                for (side, system) in
-                    Side::GO.into_iter().zip([System::TinyKv { schedulers }, System::Etcd { members }])
-                {
+                let sides = [(Side::Go, System::TinyKv { schedulers }), (Side::EtcdGo, System::Etcd { members })];
+                for (side, system) in in_turn(repeat, sides) {
                     self.measure(&mut row, side, async { go.run(system, name, clients, WARM_UP, self.phase) }).await;
                 }
             }
             if let Some(operation) = in_rust.filter(|_| self.has_rust_clients) {
-                for side in Side::RUST {
+                for side in in_turn(repeat, Side::RUST) {
                     let targets = self.targets(side, clients).await;
                     self.measure(&mut row, side, load::run(&targets, operation, clients, WARM_UP, self.phase)).await;
                 }

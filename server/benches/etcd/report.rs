@@ -8,7 +8,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use crate::common::comparison::{self, Ratio};
 use crate::common::load::{Phase, median};
 
-/// A system, and the client through which it is measured. In the order of their phases.
+/// A system, and the client through which it is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     Go,
@@ -20,7 +20,6 @@ pub enum Side {
 }
 
 impl Side {
-    pub const GO: [Side; 2] = [Side::Go, Side::EtcdGo];
     pub const RUST: [Side; 4] = [Side::Official, Side::Etcd, Side::Thin, Side::Own];
 
     fn name(self) -> &'static str {

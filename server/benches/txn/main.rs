@@ -33,7 +33,7 @@ struct Bench {
 
 impl Bench {
     fn can_run(&self, work: Work) -> bool {
-        (self.members.is_some() || !work.needs_etcd()) && (self.go.is_some() || work.part() != "go")
+        (self.members.is_some() || !work.needs_etcd()) && (self.go.is_some() || work.parts() != ["go"])
     }
 
     async fn measure(&self, work: Work, clients: usize, phase: Duration) -> Phase {
@@ -115,10 +115,12 @@ async fn main() {
 
     let mut report = Report::new();
     for clients in settings::list("CLIENTS", &[1, 64]) {
-        let works = Work::ALL.into_iter().filter(|work| parts.contains(&work.part()) && bench.can_run(*work));
+        let works = Work::ALL
+            .into_iter()
+            .filter(|work| work.parts().iter().any(|part| parts.contains(part)) && bench.can_run(*work));
         let mut results: Vec<(Work, Vec<Phase>)> = works.map(|work| (work, Vec::new())).collect();
-        for _ in 0..repeats {
-            for (work, phases) in &mut results {
+        for repeat in 0..repeats {
+            for (work, phases) in comparison::in_turn(repeat, &mut results) {
                 let measured = bench.measure(*work, clients, phase).await;
                 measured.print(&format!("{clients:>3} clients, {}", work.name()));
                 phases.push(measured);

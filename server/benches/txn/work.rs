@@ -92,12 +92,13 @@ impl Work {
         format!("{name}{}", if keys == Keys::Hot { ", 4 hot keys" } else { "" })
     }
 
-    /// The value of `PARTS` that selects it.
-    pub fn part(self) -> &'static str {
+    /// The values of `PARTS` that select it.
+    pub fn parts(self) -> &'static [&'static str] {
         match self {
-            Self::Go(_) | Self::EtcdGo(_) => "go",
-            Self::OwnClient(_) | Self::EtcdReadAndWrite(_) => "own",
-            _ => "rust",
+            Self::Go(_) | Self::EtcdGo(_) => &["go"],
+            Self::OwnClient(_) | Self::EtcdReadAndWrite(Keys::Hot) => &["own"],
+            Self::EtcdReadAndWrite(Keys::Spread) => &["own", "rust"],
+            _ => &["rust"],
         }
     }
 

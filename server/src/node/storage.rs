@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use proto::{kvrpcpb, metapb};
 use raftstore::{RaftStorage, Router};
 use storage::ext::keyspace::confine;
+use storage::ext::stages::{self, Stage};
 use storage::ext::{Replica, SharedState, Unreplicated};
 use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::{CasOutcome, CompareAndSwap, Engine, Modify, RegionReader, Standalone};
@@ -125,7 +126,7 @@ impl<E: Engine> Pooled<E> {
     {
         let inner = self.inner.clone();
         let run = move || work(inner).now_or_never().expect("invariant: the standalone store never waits for a task");
-        in_pool(run).await?
+        stages::during(Stage::Sync, in_pool(run)).await?
     }
 }
 

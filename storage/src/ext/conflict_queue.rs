@@ -36,7 +36,7 @@ use crate::txn::steps::Plan;
 
 /// How long a key is left to one loser. A waiter notices the end within as long again.
 const TURN_MS: u64 = 20;
-/// With the wait for one turn, this stays below the second after which clients consider a store slow.
+/// A prewrite waits at most twice, and clients consider a store slow after a second.
 const LONGEST_DELAY_MS: u64 = 500;
 /// Half the commands that a `BatchCommands` stream runs by default, so that the waiters leave room for the others.
 const MOST_WAITING: usize = 512;
