@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crossbeam_channel::{Receiver, RecvError, Select, Sender, bounded, select, tick};
+use crossbeam_channel::{Receiver, Sender, bounded, select, tick};
 use slog::{Logger, crit};
 use storage::Engine;
 
@@ -193,17 +193,9 @@ impl<E: Engine, T: Transport> Shortcut<E> for IdlePollers<E, T> {
     }
 }
 
-/// Like `Receiver::recv`, which yields the processor four times before it sleeps. That lets messages gather for a
-/// poller, but the next task of another stage is rarely that close, and each yield costs a context switch.
-fn receive<T>(queue: &Receiver<T>) -> Result<T, RecvError> {
-    let mut select = Select::new();
-    select.recv(queue);
-    select.select().recv(queue)
-}
-
 fn run_log_writer<E: Engine, T: Transport>(mut writer: LogWriter<E, T>) -> Result<()> {
     let tasks = writer.tasks().clone();
-    while let Ok(first) = receive(&tasks) {
+    while let Ok(first) = tasks.recv() {
         writer.round_from(first)?;
     }
     Ok(())
@@ -211,7 +203,7 @@ fn run_log_writer<E: Engine, T: Transport>(mut writer: LogWriter<E, T>) -> Resul
 
 fn run_apply<E: Engine>(mut worker: ApplyWorker<E>) -> Result<()> {
     let tasks = worker.tasks().clone();
-    while let Ok(first) = receive(&tasks) {
+    while let Ok(first) = tasks.recv() {
         worker.round_from(first)?;
     }
     Ok(())
@@ -219,7 +211,7 @@ fn run_apply<E: Engine>(mut worker: ApplyWorker<E>) -> Result<()> {
 
 fn run_worker<E: Engine>(mut worker: Worker<E>) -> Result<()> {
     let tasks = worker.tasks().clone();
-    while let Ok(first) = receive(&tasks) {
+    while let Ok(first) = tasks.recv() {
         worker.round_from(first)?;
     }
     Ok(())
