@@ -39,7 +39,7 @@ set title "Throughput relative to etcd (median and range)"
 set key top right
 set border 3
 set bmargin 4
-set pointintervalbox 0
+set style arrow 1 heads size screen 0.004,90 fixed linecolor "black"
 set xtics nomirror scale 0
 set ytics nomirror format "%g×"
 set grid ytics
@@ -50,7 +50,7 @@ set style fill solid noborder
 array titles = ["official Go client", "official Rust client", "the project's Rust client"]
 array colours = ["#0072b2", "#e69f00", "#009e73"]
 plot for [i=1:3] \$rows using (\$0 + (i - 2) * 0.27):3*i-1 with boxes linecolor rgb colours[i] title titles[i], \
-  for [i=1:3] \$rows using (\$0 + (i - 2) * 0.27):3*i-1:3*i:3*i+1 with yerrorbars pointsize 0 linecolor "black" notitle, \
+  for [i=1:3] \$rows using (\$0 + (i - 2) * 0.27):3*i:(0):(column(3*i+1) - column(3*i)) with vectors arrowstyle 1 notitle, \
   \$rows using 0:(NaN):xticlabels(1) notitle, \
   1 with lines dashtype 2 linecolor "black" title "etcd"
 GNUPLOT
