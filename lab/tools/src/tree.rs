@@ -2,12 +2,14 @@
 
 use std::{
     collections::BTreeSet,
+    env,
     ffi::OsStr,
     fs,
     ops::Deref,
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
 use serde::de::DeserializeOwned;
@@ -17,14 +19,23 @@ use crate::error::{Error, Result, at};
 /// Where an upgrade keeps a student's unmerged files. Git sees them, but they are not part of the build.
 pub const KEPT: &str = "lab/kept";
 
-/// The folder of the whole tree.
+/// The top directory of the tree: the one that cargo runs this program for, or else the one around the program or
+/// the working directory. A path from the build would be wrong in a copy, which cargo does not rebuild.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("invariant: this crate is in lab/tools")
+    static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+        let here = env::current_dir().unwrap_or_default();
+        let starts =
+            [env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from), env::current_exe().ok(), Some(here.clone())];
+        let mut directories = starts.iter().flatten().flat_map(|start| start.ancestors());
+        directories.find(|it| it.join("labs.toml").is_file()).map_or(here, Path::to_owned)
+    });
+    &ROOT
 }
 
 /// Where cargo puts what it builds.
 pub fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
+    let chosen = env::var_os("CARGO_TARGET_DIR").and_then(|it| std::path::absolute(it).ok());
+    chosen.unwrap_or_else(|| root().join("target"))
 }
 
 /// A directory below [`target`] in which one command at a time changes and builds a copy of the tree.
@@ -67,7 +78,7 @@ impl Deref for Scratch {
 /// Some build scripts watch those variables, so a nested cargo would otherwise rebuild them and everything above them.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os() {
+    for (name, _) in env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
         }
@@ -77,7 +88,7 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// The cargo that started this program.
 pub fn cargo() -> Command {
-    command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    command(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
 /// Names of all files that git knows, or would take in, except those in [`KEPT`]; relative to the root, in order.
