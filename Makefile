@@ -294,8 +294,8 @@ check-editions: setup-grading ## check that the grader gives every point to the 
 	@$(xtask) check-editions $(PROJECTS)
 
 .PHONY: check-plain
-check-plain: setup-rust ## check that a second solution passes the graded tests, or that they detect typical mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1)
-	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(PROJECTS)
+check-plain: setup-rust ## check that the grader gives a second solution every point, or that the graded tests detect mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1 QUICK=1)
+	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(if $(QUICK),--quick) $(PROJECTS)
 
 .PHONY: check-mutation
 check-mutation: setup-rust ## mutate a reference solution mechanically, and check that the graded tests detect 95 % of the mutants (PROJECTS="2aa design-raft" QUICK=1 FULL=1 ONLY=log:: TEST=name)

@@ -62,6 +62,9 @@ pub struct Project {
     /// Exercises of earlier projects that this one adds to, as in `2AB replication::send_append`. They are graded with it.
     #[serde(default)]
     pub extends: Vec<String>,
+    /// Its exercises, in the order of its chapter.
+    #[serde(default)]
+    pub(crate) exercises: Vec<String>,
     /// The graded tests.
     pub tests: Vec<Test>,
     /// In a design project, the directory of the crate that the student writes.
@@ -89,6 +92,12 @@ pub struct Test {
     /// The heading of its milestone, in a design project.
     #[serde(default)]
     pub milestone: Option<String>,
+    /// The exercise after which it passes; by default, the project's last.
+    #[serde(default)]
+    pub(crate) after: Option<String>,
+    /// The test whose points it took. That test has them in an edition without this one.
+    #[serde(default)]
+    pub(crate) split_from: Option<String>,
 }
 
 /// The tests of a project that one run of cargo compiles.
@@ -126,6 +135,11 @@ impl Project {
     /// Whether the grader takes this exercise from the submission when it grades this project.
     pub fn grades(&self, tag: &str, name: &str) -> bool {
         tag.eq_ignore_ascii_case(&self.id) || self.extends.contains(&format!("{tag} {name}"))
+    }
+
+    /// The exercise after which a test passes, or its milestone.
+    pub(crate) fn step_of<'a>(&'a self, test: &'a Test) -> &'a str {
+        test.milestone.as_ref().or(test.after.as_ref()).or(self.exercises.last()).unwrap_or(&self.title)
     }
 
     /// Its stages, the one that compiles sooner first.

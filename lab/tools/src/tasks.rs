@@ -107,13 +107,16 @@ pub enum Command {
         #[arg(long, value_delimiter = ',')]
         earlier: Option<Vec<String>>,
     },
-    /// Check that the second solution, in lab/plain, passes the graded tests.
+    /// Check that the grader gives every point to the second solution, in lab/plain.
     CheckPlain {
         /// The projects to check (default: all).
         projects: Vec<String>,
-        /// Instead, inject typical mistakes into it, one at a time, and check that a graded test detects each.
+        /// Instead, check that each exercise makes a test pass, and that a graded test detects each listed mistake.
         #[arg(long)]
         mistakes: bool,
+        /// With `--mistakes`, skip the typical mistakes, which need the cluster tests.
+        #[arg(long, requires = "mistakes")]
+        quick: bool,
     },
     /// Check that the design projects' tests accept the reference solutions, and reject starters and typical mistakes.
     #[cfg(feature = "upkeep")]
@@ -165,7 +168,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::CheckEditions { projects } => grade::check::run(projects),
         Command::CheckHandouts { releases } => handout::check::run(&releases),
         Command::CheckBlanks { projects, earlier } => markers::check::run(&projects, earlier.as_deref()),
-        Command::CheckPlain { projects, mistakes } => plain::check(&projects, mistakes),
+        Command::CheckPlain { projects, mistakes: true, quick } => plain::check_mistakes(&projects, quick),
+        Command::CheckPlain { projects, .. } => grade::check::second_solution(projects),
         #[cfg(feature = "upkeep")]
         Command::CheckDesign { projects, only } => design::check::run(&projects, only.as_deref()),
         #[cfg(feature = "upkeep")]

@@ -58,6 +58,26 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     Ok(())
 }
 
+/// Grades the second solution in the guided projects with these ids, or in all. Its Raft is also graded below the
+/// reference's later projects, because a student chooses a design for each project.
+pub fn second_solution(mut ids: Vec<String>) -> Result<()> {
+    let (editions, scratch) = (Editions::new(tree::root(), None)?, tree::Scratch::claim("plain")?);
+    let (course, class, grades) = (editions.course(Edition::Full)?, scratch.join("class"), scratch.join("grades"));
+    if ids.is_empty() {
+        ids = course.labs.projects.iter().map(|project| project.id.clone()).collect();
+    }
+    tree::remove(&grades)?;
+    let mut pieces = plain::load(&course.markers)?;
+    hand_in(course, &pieces, &class.join("all-projects"))?;
+    pieces.retain(|(tag, _), _| tag.starts_with("2A"));
+    hand_in(course, &pieces, &class.join("raft-only"))?;
+    let sheets = class::all(&class, &Selection::new(ids, Some("2-full")), &grades)?;
+    match sheets.iter().find(|sheet| sheet.points == 0 || sheet.points != sheet.possible) {
+        Some(sheet) => Err(Error::TestsFailed(format!("expected all points:\n{sheet}"))),
+        None => Ok(()),
+    }
+}
+
 /// Writes only the files with exercises, so that the grader has no stamp to go by. `pieces` replace the solution.
 fn hand_in(course: &Course, pieces: &Pieces, directory: &Path) -> Result<()> {
     let mut files = course.files.filled(&course.markers, |_| "", |_, region| pieces.get(&plain::key(region)).cloned());

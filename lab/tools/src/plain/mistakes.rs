@@ -1,73 +1,92 @@
-//! What people get wrong, and who notices it.
+//! Mistakes in the guided track's exercises, and the graded tests that detect them.
 //!
-//! `lab/plain/mistakes` has a file for each project. A mistake is one place of the plain solution that is written in another way. All of them are compiled into
-//! the same copy of the tree, and the variable `MISTAKE` chooses one when a test runs: so trying one takes as long as the tests, and no build. Without the variable the
-//! copy is the plain solution.
+//! `lab/plain/mistakes` has a file for each project. A mistake with a `test` must fail that test. One without is a
+//! typical mistake: it meets all tests of its project, and `docs/lab/mistakes.md` shows students the result.
+//!
+//! Invariant: each clause of each contract has a mistake that the exercise's own project detects.
 
 use std::{collections::BTreeMap, env, path::Path};
 
 use serde::Deserialize;
 
-use super::{FOLDER, Pieces, page};
+use super::{
+    FOLDER, Pieces, page,
+    switches::{self, MISTAKE},
+};
 use crate::{
     error::{Error, Result},
     labs::{Project, Test},
-    test_project::{Program, Runner, complaint, find, report, run_tests},
+    markers::{Markers, tag_of},
+    test_project::{Program, Run, complaint, name_of, report, run_tests},
     tree, verdict,
 };
 
-/// The variable that chooses one.
-const VARIABLE: &str = "MISTAKE";
-
-/// Seeds for tests of clusters, unless there are others in `SEEDS`. Students have ten of them.
+/// The seeds of cluster tests, unless `SEEDS` has others. Students run ten.
 const SEEDS: &str = "0..2";
 
-/// All of them, by the project whose graded tests have to notice them.
+/// All mistakes, by the project whose graded tests must detect them.
 pub struct Mistakes(BTreeMap<String, Vec<Mistake>>);
 
-/// A file of them.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Listed {
     mistake: Vec<Mistake>,
 }
 
-/// One mistake.
+/// One edit of a correct exercise.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Mistake {
-    /// What goes wrong, in words. It is the mistake's name, too.
-    what: String,
-    /// Where: tag and name of a piece, which may be one of an earlier project.
+pub struct Mistake {
+    /// What goes wrong. It is also the mistake's name.
+    pub what: String,
+    /// The exercise's tag and name. It may belong to an earlier project.
     piece: String,
-    /// What stands in the piece, once.
+    /// The clause of the exercise's contract that it violates, counted from 1. Semicolons separate clauses.
+    clause: Option<usize>,
+    /// The unit test that detects it.
+    test: Option<String>,
+    /// Whether it is an edit of the tree's solution instead of the second.
+    #[serde(default)]
+    reference: bool,
+    /// Text that occurs once in the exercise.
     right: String,
-    /// What stands there instead.
+    /// Its replacement.
     wrong: String,
+    /// The edited exercise.
+    #[serde(skip)]
+    pub code: String,
 }
 
 impl Mistake {
-    fn key(&self) -> (String, String) {
+    /// The key of its exercise.
+    pub fn key(&self) -> (String, String) {
         let (tag, name) = self.piece.split_once(' ').unwrap_or_default();
         (tag.to_owned(), name.to_owned())
+    }
+
+    fn run<'a>(&self, project: &Project, tests: impl Iterator<Item = &'a (Program, String)>) -> Result<Run> {
+        let seeds = env::var("SEEDS").unwrap_or_else(|_| SEEDS.to_owned());
+        run_tests(switches::set(tests, &[(MISTAKE, &self.what), ("SEEDS", &seeds)], self.reference), project.limit())
     }
 }
 
 impl Mistakes {
-    /// Reads them. Each has to fit a piece of the solution.
-    pub fn load(solution: &Pieces) -> Result<Self> {
-        let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
+    /// Reads them. Each must fit an exercise of its solution.
+    pub fn load(reference: &Pieces, second: &Pieces) -> Result<Self> {
+        let (mut all, mut problems, mut names) = (BTreeMap::new(), Vec::new(), Vec::new());
         let directory = format!("{FOLDER}mistakes/");
         for name in tree::files()?.into_iter().filter(|name| name.starts_with(&directory)) {
-            let listed: Listed = tree::read_toml(&name)?;
-            for mistake in &listed.mistake {
-                let count = solution.get(&mistake.key()).map_or(0, |piece| piece.matches(&mistake.right).count());
+            let mut listed: Listed = tree::read_toml(&name)?;
+            for mistake in &mut listed.mistake {
+                let solution = if mistake.reference { reference } else { second };
+                let code = solution.get(&mistake.key()).map_or("", String::as_str);
+                let (Mistake { what, piece, right, .. }, count) = (&*mistake, code.matches(&mistake.right).count());
                 if count != 1 {
-                    problems.push(format!(
-                        "{name}: exercise {} contains `{}` {count} times, but must contain it once",
-                        mistake.piece, mistake.right
-                    ));
+                    problems.push(format!("{name}: exercise {piece} must contain `{right}` once, not {count} times"));
                 }
+                problems.extend(names.contains(what).then(|| format!("{name}: two mistakes are called `{what}`")));
+                names.push(what.clone());
+                mistake.code = code.replace(right, &mistake.wrong);
             }
             let id = Path::new(&name).file_stem().unwrap_or_default().to_string_lossy().into_owned();
             all.insert(id, listed.mistake);
@@ -75,69 +94,77 @@ impl Mistakes {
         if problems.is_empty() { Ok(Self(all)) } else { Err(Error::Markers { problems }) }
     }
 
-    /// The solution with a switch in each piece that somebody gets wrong.
-    pub fn built_into(&self, solution: &Pieces) -> Pieces {
-        let mut built = solution.clone();
-        for mistake in self.0.values().flatten() {
-            let chosen = format!("std::env::var_os({VARIABLE:?}).is_some_and(|chosen| chosen == {:?})", mistake.what);
-            let wrong = solution[&mistake.key()].replace(&mistake.right, &mistake.wrong);
-            let piece = built.get_mut(&mistake.key()).expect("invariant: every mistake names an exercise");
-            *piece = format!("if {chosen} {{\n{wrong}\n}} else {{\n{piece}\n}}");
-        }
-        built
+    /// The mistakes of all projects.
+    pub fn all(&self) -> impl Iterator<Item = &Mistake> {
+        self.0.values().flatten()
     }
 
-    /// The solution with the first mistake that each project has in one of its own exercises.
-    pub fn one_per_project(&self, mut solution: Pieces) -> Pieces {
+    fn of(&self, project: &Project) -> impl Iterator<Item = &Mistake> {
+        self.0.get(&project.id).into_iter().flatten()
+    }
+
+    /// The second solution with the first mistake that each project has in one of its own exercises.
+    pub fn one_per_project(&self, mut second: Pieces) -> Pieces {
         for (id, mistakes) in &self.0 {
-            if let Some(mistake) = mistakes.iter().find(|it| it.key().0.eq_ignore_ascii_case(id)) {
-                solution.entry(mistake.key()).and_modify(|it| *it = it.replace(&mistake.right, &mistake.wrong));
-            }
+            let first = mistakes.iter().find(|it| it.key().0.eq_ignore_ascii_case(id) && !it.reference);
+            second.extend(first.map(|mistake| (mistake.key(), mistake.code.clone())));
         }
-        solution
+        second
     }
 
-    /// Runs the graded tests of projects once for each mistake, and writes into the book who notices it.
-    ///
-    /// # Errors
-    /// [`Error::BugsSurvived`] with what costs nobody a point.
-    pub fn are_noticed<'a>(&self, runner: &Runner, projects: impl Iterator<Item = &'a Project>) -> Result<()> {
-        let mut unnoticed = Vec::new();
-        for project in projects {
-            println!("\nproject {}: {}\n", project.id, project.title);
-            let tests = find(runner, project)?;
-            let mut rows = Vec::new();
-            for mistake in self.0.get(&project.id).into_iter().flatten() {
-                let row = try_out(mistake, project, &tests)?;
-                println!("{}", row.as_deref().unwrap_or(&format!("NOT DETECTED: {}", mistake.what)));
-                match row {
-                    Some(row) => rows.push(row),
-                    None => unnoticed.push(mistake.what.clone()),
+    /// The clauses of a project's contracts that have no mistake. A clause that names a later project is tested there.
+    pub fn uncovered_clauses(&self, markers: &Markers, project: &Project) -> Vec<String> {
+        let mut uncovered = Vec::new();
+        for exercise in markers.regions() {
+            for (number, clause) in (1..).zip(exercise.hint.split(';').map(str::trim)) {
+                let owner = clause.strip_prefix("from project ").and_then(|rest| rest.split(' ').next());
+                let violates = |it: &Mistake| it.key() == super::key(exercise) && it.clause == Some(number);
+                if owner.unwrap_or(&exercise.tag) == tag_of(project) && !self.of(project).any(violates) {
+                    uncovered.push(format!("no mistake violates clause {number} of {}: {clause}", exercise.name));
                 }
             }
-            page::write(project, &rows)?;
         }
-        if unnoticed.is_empty() { Ok(()) } else { Err(Error::BugsSurvived { names: unnoticed }) }
+        uncovered
+    }
+
+    /// The mistakes of a project that pass the test that they name, which is among `tests`.
+    pub fn undetected_by_their_test(&self, project: &Project, tests: &[(Program, String)]) -> Result<Vec<String>> {
+        let mut undetected = Vec::new();
+        for (mistake, name) in self.of(project).filter_map(|it| Some((it, it.test.as_ref()?))) {
+            let run = mistake.run(project, tests.iter().filter(|(_, path)| name_of(path) == name))?;
+            if run.of(name).is_none_or(|outcome| outcome.passed) {
+                let run = mistake.run(project, tests.iter())?;
+                let others = Vec::from_iter(run.paths().filter(|path| !run.passed(path)).map(name_of).take(5));
+                undetected.push(format!("{name} does not detect `{}`; these tests do: {others:?}", mistake.what));
+            }
+        }
+        Ok(undetected)
+    }
+
+    /// Runs all `tests` of a project on each typical mistake, and updates the page. Returns the undetected mistakes.
+    pub fn tabulate_typical(&self, project: &Project, tests: &[(Program, String)]) -> Result<Vec<String>> {
+        let (mut rows, mut undetected) = (Vec::new(), Vec::new());
+        for mistake in self.of(project).filter(|it| it.test.is_none()) {
+            match row(mistake, project, &mistake.run(project, tests.iter())?) {
+                Some(row) => {
+                    println!("{row}");
+                    rows.push(row);
+                }
+                None => undetected.push(format!("no test detects `{}`", mistake.what)),
+            }
+        }
+        page::write(project, &rows).map(|()| undetected)
     }
 }
 
-/// The row of a mistake in the table: what it costs, which failure a student is shown, and what that says. `None` if all tests pass.
-fn try_out(mistake: &Mistake, project: &Project, tests: &[(Program, String)]) -> Result<Option<String>> {
-    let mut variables = vec![(VARIABLE.to_owned(), mistake.what.clone())];
-    if env::var_os("SEEDS").is_none() {
-        variables.push(("SEEDS".to_owned(), SEEDS.to_owned()));
-    }
-    let with = |(program, path): &(Program, String)| {
-        (Program { variables: variables.clone(), ..program.clone() }, path.clone())
-    };
-    let run = run_tests(tests.iter().map(with).collect(), project.limit())?;
+/// The row of a mistake in the table: what it costs, and the failure that a student sees. `None` if all tests pass.
+fn row(mistake: &Mistake, project: &Project, run: &Run) -> Option<String> {
     let failed = |test: &&Test| run.of(&test.name).is_none_or(|outcome| !outcome.passed);
     let failed: Vec<&Test> = project.tests.iter().filter(failed).collect();
     let said = |test: &&Test| complaint::read(&run.of(&test.name).map(|outcome| outcome.output).unwrap_or_default());
     let complaints: Vec<_> = failed.iter().map(|test| (test.name.as_str(), said(test))).collect();
-    let Some(shown) = report::most_telling(&complaints) else { return Ok(None) };
+    let (name, complaint) = &complaints[report::most_telling(&complaints)?];
     let points: u32 = failed.iter().map(|test| test.points).sum();
-    let (name, complaint) = &complaints[shown];
     let invariant = verdict::rule_of(&complaint.text).map_or_else(String::new, |rule| format!(", with {rule}"));
-    Ok(Some(format!("| {} | {points} | `{name}`{invariant} |", mistake.what)))
+    Some(format!("| {} | {points} | `{name}`{invariant} |", mistake.what))
 }

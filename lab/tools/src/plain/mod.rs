@@ -1,23 +1,28 @@
-//! `make check-plain PROJECTS="2aa 2b"`: graded tests ask for the protocol, and not for the way in which this tree keeps it.
+//! `make check-plain`: the graded tests ask for the protocol, and not for the way in which this tree implements it.
 //!
-//! `lab/plain` has a second solution: pieces as somebody writes them who has read the chapter and thinks of the rules alone. There is a file for each project, with the
-//! markers of the tree, and the hint says what is done in another way. Where that would be no other way, the tree's own piece is taken. All of them are put into one
-//! copy of the tree, as students take their code from project to project, and the copy has to pass what students have to pass.
+//! `lab/plain` has a second solution, with a file for each project. It takes the simplest design that each chapter
+//! permits, and the tree's code where there is no other.
 //!
-//! With `MISTAKES=1` it is the other way round: a typical mistake is put into that solution, and a graded test has to notice it (`mistakes.rs`).
+//! | file | what it holds |
+//! |---|---|
+//! | `mistakes.rs`, `page.rs` | `MISTAKES=1`: a graded test detects each mistake |
+//! | `steps.rs` | `MISTAKES=1`: each exercise makes a test pass |
+//! | `switches.rs` | the build on which both run |
 
 mod mistakes;
 mod page;
+mod steps;
+mod switches;
 
 use std::{collections::BTreeMap, fs};
 
 use self::mistakes::Mistakes;
 use crate::{
     error::{Error, Result, at},
-    labs::{Labs, Project, Test},
+    labs::Labs,
     markers::{Markers, Region, pieces_of},
     snapshot::Snapshot,
-    test_project::{Runner, graded, limit_of, report},
+    test_project::{Runner, find, find_in},
     tree,
 };
 
@@ -27,47 +32,41 @@ pub const FOLDER: &str = crate::markers::SECOND_SOLUTION;
 /// Pieces by their tags and names.
 pub type Pieces = BTreeMap<(String, String), String>;
 
-/// Runs the graded tests of the projects with these ids, of all if there are none; with `mistakes`, once for each typical mistake.
-pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
+/// Checks the steps and the mistakes of the projects with these ids, or of all. With `is_quick`, skips the typical
+/// mistakes, which need the cluster tests.
+pub fn check_mistakes(ids: &[String], is_quick: bool) -> Result<()> {
     let labs = Labs::load()?;
     ids.iter().try_for_each(|id| labs.project(id).map(drop))?;
     let folder = tree::Scratch::claim("plain")?;
     let (copy, build) = (folder.join("tree"), folder.join("build"));
     let markers = Markers::load(&labs)?;
-    let plain = load(&markers)?;
-    println!(
-        "{}: the second solution replaces {} of {} exercises",
-        copy.display(),
-        plain.len(),
-        markers.regions().count()
-    );
-    let solution = solution(&markers, plain);
-    let known = Mistakes::load(&solution)?;
-    let built = known.built_into(&solution);
+    let (reference, second) = solutions(&markers)?;
+    let mistakes = Mistakes::load(&reference, &second)?;
+    let built = switches::pieces(&reference, &second, &mistakes);
     Snapshot::of_tree()?.filled(&markers, |_| "", |_, region| built.get(&key(region)).cloned()).write(&copy)?;
-    let runner = Runner::of_copy(&copy, &build);
-    let projects = labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id));
-    let outcome = if mistakes { known.are_noticed(&runner, projects) } else { passes(&runner, projects) };
-    let again = format!("make -C {} CARGO_TARGET_DIR={} replay-test TEST=...", copy.display(), build.display());
-    outcome.inspect_err(|_| println!("\nto rerun one test: {again}{}", if mistakes { " MISTAKE=\"...\"" } else { "" }))
+    let (runner, mut problems) = (Runner::of_copy(&copy, &build), Vec::new());
+    for project in labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id)) {
+        println!("project {}: {}", project.id, project.title);
+        let unit_tests = find_in(&runner, project, &project.stages(false)[0])?;
+        problems.extend(steps::problems(&labs, &markers, project, &unit_tests)?);
+        problems.extend(mistakes.uncovered_clauses(&markers, project));
+        problems.extend(mistakes.undetected_by_their_test(project, &unit_tests)?);
+        if !is_quick {
+            problems.extend(mistakes.tabulate_typical(project, &find(&runner, project)?)?);
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let (copy, build) = (copy.display(), build.display());
+    println!("\nto rerun one test: make -C '{copy}' CARGO_TARGET_DIR='{build}' replay-test TEST=... MISTAKE=...");
+    Err(Error::Blanks { wrong: problems })
 }
 
 /// The second solution with one typical mistake in each project.
 pub fn with_mistakes(markers: &Markers) -> Result<Pieces> {
-    let solution = solution(markers, load(markers)?);
-    Ok(Mistakes::load(&solution)?.one_per_project(solution))
-}
-
-/// Whether the solution passes the tests of projects.
-fn passes<'a>(runner: &Runner, projects: impl Iterator<Item = &'a Project>) -> Result<()> {
-    let mut failed = Vec::new();
-    for project in projects {
-        println!("\nproject {}: {}\n", project.id, project.title);
-        let run = graded(runner, project, limit_of(project))?;
-        let tests: Vec<&Test> = project.tests.iter().collect();
-        failed.extend(report::print(project, &tests, &run).err().map(|error| error.to_string()));
-    }
-    if failed.is_empty() { Ok(()) } else { Err(Error::TestsFailed(failed.join("; "))) }
+    let (reference, second) = solutions(markers)?;
+    Ok(Mistakes::load(&reference, &second)?.one_per_project(second))
 }
 
 /// The key of an exercise in [`Pieces`].
@@ -75,14 +74,14 @@ pub fn key(region: &Region) -> (String, String) {
     (region.tag.clone(), region.name.clone())
 }
 
-/// All pieces: the plain ones, and of the others those of the tree.
-fn solution(markers: &Markers, plain: Pieces) -> Pieces {
-    let own = markers.files().flat_map(|file| pieces_of(&file.text));
-    own.chain(plain).collect()
+/// The tree's solution and the second, each with all exercises.
+fn solutions(markers: &Markers) -> Result<(Pieces, Pieces)> {
+    let reference: Pieces = markers.files().flat_map(|file| pieces_of(&file.text)).collect();
+    Ok((reference.clone(), reference.into_iter().chain(load(markers)?).collect()))
 }
 
 /// All plain pieces. Each belongs to a piece of the tree.
-fn load(markers: &Markers) -> Result<Pieces> {
+pub fn load(markers: &Markers) -> Result<Pieces> {
     let mut pieces = Pieces::new();
     for name in tree::files()?.into_iter().filter(|name| name.starts_with(FOLDER)) {
         let path = tree::root().join(&name);
@@ -102,8 +101,7 @@ mod tests {
     #[test]
     fn every_plain_piece_belongs_to_one_of_the_tree_and_every_mistake_to_one_of_them() {
         let markers = Markers::load(&Labs::load().unwrap()).unwrap();
-        let plain = load(&markers).unwrap_or_else(|error| panic!("{error}"));
-        let solution = solution(&markers, plain);
-        Mistakes::load(&solution).unwrap_or_else(|error| panic!("{error}"));
+        let (reference, second) = solutions(&markers).unwrap_or_else(|error| panic!("{error}"));
+        Mistakes::load(&reference, &second).unwrap_or_else(|error| panic!("{error}"));
     }
 }

@@ -167,7 +167,7 @@ pub fn find(runner: &Runner, project: &Project) -> Result<Vec<(Program, String)>
 }
 
 /// The same for one stage.
-fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Result<Vec<(Program, String)>> {
+pub(crate) fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Result<Vec<(Program, String)>> {
     let (mut tests, tag) = (Vec::new(), format!("_{}", project.suffix()));
     for program in runner.build(stage.cargo)? {
         let graded = program.list(&[])?.into_iter().filter(|path| path.ends_with(&tag));
