@@ -16,7 +16,9 @@ CASES ?= 20000
 FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: snapshots:: turnover::
 OUT ?=
 
-target := $(abspath $(or $(CARGO_TARGET_DIR),target))
+# Not $(abspath), which splits a path at its spaces.
+absolute = $(if $(filter /%,$(firstword $(1))),,$(CURDIR)/)$(1)
+target := $(call absolute,$(or $(CARGO_TARGET_DIR),target))
 xtask := cargo run -q --profile quick -p xtask --
 grader := cargo run -q --profile quick -p xtask --features lab-tools/archives --
 
@@ -36,7 +38,7 @@ cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false
 endif
 
-main_targets := cluster shell stop book test-project% hint replay-test playground handout test sim lint
+main_targets := cluster shell stop book progress watch submission test-project% hint replay-test playground handout test sim lint
 
 .PHONY: overview
 overview: ## list the main targets; the default
@@ -60,7 +62,7 @@ status: ## show the processes of the local cluster (DATA=.cluster)
 
 .PHONY: shell
 shell: build ## open an interactive shell on a running cluster (PD_PORT=2379)
-	@$(target)/debug/tinykv --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
+	@"$(target)/debug/tinykv" --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
 
 .PHONY: sql
 sql: ## start a TinySQL or TiDB 4.0 server on the cluster, and open a SQL prompt (SQL_SERVER=path SQL_PORT=4000)
@@ -102,13 +104,29 @@ takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(w
 # A path as one word for the shell, with a leading ~/ expanded.
 quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
 no_hints = $(if $(filter 0,$(HINTS)),--no-hints)
-first_tools = test -e $(target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
 
-test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
-	$(call takes,TEST SEED SEEDS DRIVER ENGINE)
+.PHONY: progress
+progress: setup-rust ## show your points in every project, and the next step (PROJECT=2a)
+	@$(first_tools)
+	@$(xtask) progress $(PROJECT)
+
+.PHONY: watch
+watch: setup-rust ## rerun the current step's tests at each save, and move on when they pass (PROJECT=2a)
+	@$(first_tools)
+	@$(xtask) watch $(PROJECT)
+
+.PHONY: submission
+submission: setup-rust ## pack all that is graded, and print the score to expect (PROJECTS=2a)
+	@$(first_tools)
+	@$(xtask) submission $(PROJECTS)
+
+test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
+	$(call takes,EXERCISE $(if $(EXERCISE),,TEST )SEED SEEDS DRIVER ENGINE)
 	@bash scripts/setup.sh $(if $(filter rocksdb,$(ENGINE)),rocksdb)
 	@$(first_tools)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) $(if $(EXERCISE),test-exercise $* $(EXERCISE),test-project $* $(if $(TEST),--only $(TEST)))
 
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
 	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
@@ -127,6 +145,7 @@ endif
 
 .PHONY: hint
 hint: setup-rust ## show the contract of an exercise, and further hints in steps (EXERCISE=election::tick_election STEP=2)
+	@$(first_tools)
 	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=election::tick_election)) $(if $(STEP),--step $(STEP))
 
 .PHONY: replay-test
@@ -147,10 +166,12 @@ upgrade: setup-rust ## in a new release of the handout: add it to the directory 
 
 .PHONY: blank
 blank: setup-rust ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
+	@$(first_tools)
 	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
 
 .PHONY: handout
 handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
+	@$(first_tools)
 	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 # Other tools set SANDBOX in the environment, so only the command line counts.
@@ -321,7 +342,7 @@ release-programs: setup-cluster
 
 .PHONY: bench-etcd
 bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench etcd
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench etcd
 
 .PHONY: bench-reads
 bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex reads and etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
@@ -329,7 +350,7 @@ bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex 
 
 .PHONY: bench-txn
 bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3; OUT=dir for txn.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench txn
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench txn
 
 .PHONY: bench-chart
 bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)
@@ -357,7 +378,7 @@ bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, s
 
 .PHONY: bench-raftstore
 bench-raftstore: $(benchmarked) ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,awake,splits,snapshot REGIONS=1000 AWAKE=1000; OUT=dir for raftstore.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench raftstore
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench raftstore
 
 .PHONY: bench-scheduler
 bench-scheduler: $(benchmarked) ## measure a scheduler with many regions (REGIONS=100000,1000000)
@@ -365,7 +386,7 @@ bench-scheduler: $(benchmarked) ## measure a scheduler with many regions (REGION
 
 .PHONY: bench-raft
 bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=dir for raft.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
 
 .PHONY: bench-languages
 bench-languages: ## time the design tests on the reference solutions in Rust, Go and Python (REPEATS=3)
@@ -373,7 +394,7 @@ bench-languages: ## time the design tests on the reference solutions in Rust, Go
 
 .PHONY: soak
 soak: build ## measure the memory use of stores, idle and under load (SECONDS=600 OUT=dir)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench soak
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench soak
 
 #### Develop
 

@@ -6,6 +6,8 @@ SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
 xtask := cargo run -q --profile quick -p xtask --
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
@@ -17,15 +19,31 @@ quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(H
 help: ## list the targets
 	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
 
-test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
-	$(call takes,TEST SEED SEEDS DRIVER ENGINE)
+.PHONY: progress
+progress: setup ## show your points in every project, and the next step (PROJECT=2a)
+	@$(first_tools)
+	@$(xtask) progress $(PROJECT)
+
+.PHONY: watch
+watch: setup ## rerun the current step's tests at each save, and move on when they pass (PROJECT=2a)
+	@$(first_tools)
+	@$(xtask) watch $(PROJECT)
+
+.PHONY: submission
+submission: setup ## pack all that is graded, and print the score to expect (PROJECTS=2a)
+	@$(first_tools)
+	@$(xtask) submission $(PROJECTS)
+
+test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
+	$(call takes,EXERCISE $(if $(EXERCISE),,TEST )SEED SEEDS DRIVER ENGINE)
 	$(if $(filter rocksdb,$(ENGINE)),$(error ENGINE=rocksdb needs the full handout, which is the last release))
 	@bash scripts/setup.sh
-	@test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || echo "    building the lab's tools (first run only)" >&2
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
+	@$(first_tools)
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) $(if $(EXERCISE),test-exercise $* $(EXERCISE),test-project $* $(if $(TEST),--only $(TEST)))
 
 .PHONY: hint
 hint: setup ## show the contract of an exercise, and further hints in steps (EXERCISE=raw::get STEP=2)
+	@$(first_tools)
 	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=raw::get)) $(if $(STEP),--step $(STEP))
 
 .PHONY: replay-test

@@ -20,8 +20,12 @@ pub fn message(message: &Message, state: &mut impl Hasher) {
 
 impl<S: Storage> RawNode<S> {
     /// Feeds `state` with everything that decides what this node does next, except timers, settings and storage.
+    #[rustfmt::skip]
     pub fn fingerprint(&self, state: &mut impl Hasher) {
-        let RawNode { raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots } = self;
+        let RawNode {
+            raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots,
+            /* a student's fields */
+        } = self;
         (prev_soft_state, prev_hard_state, durable_ballot).hash(state);
         // Of the numbers of Readies only the distance from the newest matters.
         for (at, ballot) in ballots {
@@ -39,6 +43,7 @@ impl<S: Storage> Raft<S> {
             transfer: _, pending_conf_index, requested_snapshot, visible,
             election_elapsed: _, ticks_since_leader: _, heartbeat_elapsed: _, election_timeout: _, config: _, rng: _, logger: _,
             conflict_logged_term: _,
+            /* a student's fields */
         } = self;
         (id, term, vote, role, leader_id, tracker, reads, read_states, uncommitted, appends_due).hash(state);
         (self.transfer_target(), pending_conf_index, requested_snapshot, visible).hash(state);

@@ -86,6 +86,8 @@ pub struct Raft<S: Storage> {
     pub(crate) conflict_logged_term: u64,
     pub(crate) rng: Rng,
     pub(crate) logger: Logger,
+    // lab:begin FIELDS Raft  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<S: Storage> Raft<S> {
@@ -119,6 +121,8 @@ impl<S: Storage> Raft<S> {
             config: config.clone(),
             rng: Rng::new(config.seed, config.id),
             logger: logger.new(o!("raft_id" => config.id)),
+            // lab:begin FIELDS Raft::initial  hint="the initial values of your own fields"
+            // lab:end
         };
         raft.log.set_apply_unpersisted_limit(config.apply_unpersisted_limit);
         raft.randomize_election_timeout();

@@ -35,6 +35,8 @@ pub struct RawNode<S: Storage> {
     pub(crate) durable_ballot: Ballot,
     /// Ballots that are being written, each with the number of its Ready.
     pub(crate) ballots: VecDeque<(u64, Ballot)>,
+    // lab:begin FIELDS RawNode  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<S: Storage> RawNode<S> {
@@ -49,6 +51,8 @@ impl<S: Storage> RawNode<S> {
             durable_ballot: (prev_hard_state.term, prev_hard_state.vote),
             ballots: VecDeque::new(),
             raft,
+            // lab:begin FIELDS RawNode::initial  hint="the initial values of your own fields"
+            // lab:end
         })
     }
 

@@ -62,6 +62,8 @@ pub struct StoreMeta {
     largest_id: u64,
     early_votes: VecDeque<RaftMessage>,
     pub(crate) ext: MetaExtensions,
+    // lab:begin FIELDS StoreMeta  hint="your own fields; they start as Default::default()"
+    // lab:end
 }
 
 /// Whether the ranges of two regions overlap.

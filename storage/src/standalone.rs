@@ -15,12 +15,19 @@ use crate::{CasOutcome, CompareAndSwap, Durability, Engine, Modify, RegionReader
 pub struct Standalone<E: Engine> {
     engine: E,
     writes: Arc<RwLock<()>>,
+    // lab:begin FIELDS Standalone  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<E: Engine> Standalone<E> {
     /// Creates a store over `engine`.
     pub fn new(engine: E) -> Self {
-        Self { engine, writes: Arc::default() }
+        Self {
+            engine,
+            writes: Arc::default(),
+            // lab:begin FIELDS Standalone::initial  hint="the initial values of your own fields"
+            // lab:end
+        }
     }
 
     /// The underlying engine.

@@ -6,7 +6,9 @@ SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
 xtask := cargo run -q --profile quick -p xtask --
-setup = bash scripts/setup.sh $(1) && { test -e $(or $(CARGO_TARGET_DIR),target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2; }
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
+setup = bash scripts/setup.sh $(1) && { $(first_tools); }
 
 # PROGRAM is the shell command of a solution in another language, so make must not expand it.
 unexport PROGRAM
@@ -24,6 +26,21 @@ takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(w
 .PHONY: help
 help: ## list the targets
 	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+
+.PHONY: progress
+progress: ## show your points in every project, and the next step (PROJECT=design-raft)
+	@$(setup)
+	@$(xtask) progress $(PROJECT)
+
+.PHONY: watch
+watch: ## rerun the current step's tests at each save, and move on when they pass (PROJECT=design-raft)
+	@$(setup)
+	@$(xtask) watch $(PROJECT)
+
+.PHONY: submission
+submission: ## pack all that is graded, and print the score to expect (PROJECTS=design-raft)
+	@$(setup)
+	@$(xtask) submission $(PROJECTS)
 
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
 	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))

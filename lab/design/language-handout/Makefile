@@ -31,6 +31,18 @@ program_of = $(if $(filter %rpc,$(1)),rpc,raft)
 help: ## list the targets
 	@awk -F ':.* ## ' '/^[a-z][a-z-]*:.* ## /{printf "  make %-18s %s\n", $$1, $$2}' Makefile
 
+.PHONY: progress
+progress: ## show your points in every project, and the next step (PROJECT=design-raft)
+	@sh bin/tester.sh progress $(PROJECT)
+
+.PHONY: watch
+watch: ## rerun the current step's tests at each save, and move on when they pass (PROJECT=design-raft)
+	@sh bin/tester.sh watch $(PROJECT)
+
+.PHONY: submission
+submission: ## pack all that is graded, and print the score to expect (PROJECTS=design-raft)
+	@sh bin/tester.sh submission $(PROJECTS)
+
 .PHONY: test-design-rpc test-design-raft test-design-mixed
 test-design-rpc: ## run the graded tests of RPC (MILESTONE=2 TEST=crash SEED=7 SEEDS=0..200 PROGRAM=command)
 test-design-raft: ## the same for Raft

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::{
     design::Track,
     error::{Error, Result, at},
+    markers::Region,
     tree::root,
 };
 
@@ -59,7 +60,10 @@ pub struct Project {
     pub rocksdb: Vec<String>,
     /// Seconds after which a test is ended. The slowest one takes a small part of it, so that a slow machine costs nobody points.
     pub seconds: u64,
-    /// Exercises of earlier projects that this one adds to, as in `2AB replication::send_append`. They are graded with it.
+    /// Seconds after which a test is ended if it has neither finished nor advanced a simulation.
+    #[serde(default)]
+    pub(crate) stall_seconds: Option<u64>,
+    /// Exercises of earlier projects that this one adds to, as in `2AB replication::send_append`.
     #[serde(default)]
     pub extends: Vec<String>,
     /// Its exercises, in the order of its chapter.
@@ -132,14 +136,34 @@ impl Project {
         format!("test-{}{}", if self.is_design() { "" } else { "project" }, self.id)
     }
 
-    /// Whether the grader takes this exercise from the submission when it grades this project.
+    /// Whether this exercise is its own, or one that it extends.
     pub fn grades(&self, tag: &str, name: &str) -> bool {
         tag.eq_ignore_ascii_case(&self.id) || self.extends.contains(&format!("{tag} {name}"))
+    }
+
+    /// Whether it grades this exercise, under any of its names.
+    pub(crate) fn owns(&self, region: &Region) -> bool {
+        region.names().any(|name| self.grades(&region.tag, name))
+    }
+
+    /// Whether it is a design project that has a crate of its own, and does not only test those of others.
+    pub(crate) fn has_own_solution(&self) -> bool {
+        self.solution.iter().any(|it| it.split('/').any(|part| part == self.suffix()))
+    }
+
+    /// Whether it has a design question.
+    pub(crate) fn has_question(&self) -> bool {
+        self.has_own_solution() || !self.layers.is_empty()
     }
 
     /// The exercise after which a test passes, or its milestone.
     pub(crate) fn step_of<'a>(&'a self, test: &'a Test) -> &'a str {
         test.milestone.as_ref().or(test.after.as_ref()).or(self.exercises.last()).unwrap_or(&self.title)
+    }
+
+    /// The tests of an exercise or a milestone. Cluster tests belong to none.
+    pub(crate) fn tests_of(&self, step: &str) -> Vec<&Test> {
+        self.tests.iter().filter(|test| !test.cluster && self.step_of(test) == step).collect()
     }
 
     /// Its stages, the one that compiles sooner first.
@@ -197,6 +221,18 @@ impl Labs {
             .ok_or_else(|| Error::UnknownProject { id: id.to_owned(), known: known() })
     }
 
+    /// The guided projects up to this one, and itself.
+    pub(crate) fn through<'a>(&'a self, project: &'a Project) -> impl Iterator<Item = &'a Project> {
+        self.projects.iter().take_while(|it| it.id != project.id).chain([project])
+    }
+
+    /// The project with this id, or the guided projects of a group such as `2` or `2a` that this release has.
+    pub(crate) fn group(&self, id: &str) -> Result<Vec<&Project>> {
+        let members = Vec::from_iter(self.projects.iter().filter(|it| is_in_group(&it.id, id)));
+        let later = self.later.iter().rfind(|it| is_in_group(it, id));
+        if members.is_empty() { Ok(vec![self.any_project(later.map_or(id, String::as_str))?]) } else { Ok(members) }
+    }
+
     /// The project of a graded test.
     pub fn project_of_test(&self, name: &str) -> Result<&Project> {
         let owns = |project: &&Project| project.tests.iter().any(|test| test.name == name);
@@ -211,6 +247,11 @@ impl Labs {
             known: self.projects.iter().map(|project| project.id.clone()).collect(),
         })
     }
+}
+
+/// Whether a project's id is `group`, with or without further letters.
+pub(crate) fn is_in_group(id: &str, group: &str) -> bool {
+    id.strip_prefix(&group.to_lowercase()).is_some_and(|rest| rest.chars().all(char::is_alphabetic))
 }
 
 #[cfg(test)]
@@ -267,6 +308,16 @@ mod tests {
         let project = labs.project("2c").expect("2c is a project");
         assert!(project.grades("2C", "worker::delete_logs") && project.grades("2B", "peer::persist"));
         assert!(!project.grades("2B", "peer::handle_ready"));
+    }
+
+    #[test]
+    fn a_group_has_its_projects_in_order() {
+        let labs = Labs::load().unwrap();
+        let ids = |id| labs.group(id).map(|group| Vec::from_iter(group.iter().map(|it| &*it.id)).join(" ")).ok();
+        for (group, projects) in [("2", "2aa 2ab 2ac 2b 2c"), ("2A", "2aa 2ab 2ac"), ("4", "4a 4b 4c"), ("3b", "3b")] {
+            assert_eq!(ids(group).as_deref(), Some(projects));
+        }
+        assert_eq!([ids(""), ids("2d")], [None, None]);
     }
 
     #[test]

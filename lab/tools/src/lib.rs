@@ -25,6 +25,7 @@ mod sandbox;
 mod snapshot;
 #[cfg(feature = "guided")]
 mod stamp;
+mod student;
 #[cfg(feature = "full")]
 pub mod subset;
 #[cfg(feature = "full")]
@@ -43,7 +44,7 @@ use clap::Subcommand;
 pub enum Command {
     /// Run the graded tests of one lab project, and print the points.
     TestProject {
-        /// The project, such as `1`, `2ab` or `design-raft`.
+        /// The project, such as `1`, `2ab` or `design-raft`, or a group, such as `2` or `2a`.
         id: String,
         /// Run only the tests whose names contain this text.
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -80,12 +81,24 @@ pub enum Command {
     #[cfg(feature = "full")]
     #[command(flatten)]
     Task(tasks::Command),
+    /// Run the graded tests that one exercise makes pass.
+    #[non_exhaustive]
+    TestExercise {
+        /// The project or group.
+        id: String,
+        /// The name in the exercise's marker, or its last part.
+        exercise: String,
+    },
+    #[command(flatten)]
+    Student(student::Command),
 }
 
 /// Runs a command.
 pub fn run(command: Command) -> error::Result<()> {
     match command {
         Command::TestProject { id, only, milestone } => test_project::run(&id, &only, milestone),
+        Command::TestExercise { id, exercise } => test_project::run_exercise(&id, &exercise),
+        Command::Student(command) => student::run(tree::root(), &labs::Labs::load()?, command),
         Command::ReplayTest { name } => test_project::replay(&name),
         Command::ShrinkTest { name } => test_project::shrink(&name),
         #[cfg(feature = "guided")]

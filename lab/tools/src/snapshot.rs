@@ -95,18 +95,16 @@ impl Snapshot {
         for (_, manifest) in copy.texts.iter_mut().filter(|(name, _)| name.ends_with("Cargo.toml")) {
             *manifest = markers::without_warnings(manifest);
         }
+        // A pattern that lists every field on purpose must admit a student's.
+        for (_, code) in copy.texts.iter_mut().filter(|(name, _)| name.starts_with("raft-core/")) {
+            *code = code.replace("/* a student's fields */", "..");
+        }
         copy
     }
 
     /// Makes `directory` hold exactly these files. Unchanged files keep their times, so cargo does not rebuild them.
     pub fn write(&self, directory: &Path) -> Result<()> {
         let texts = self.texts.iter().map(|(name, text)| (name, text.as_bytes()));
-        for (name, contents) in texts.chain(self.binaries.iter().map(|(name, bytes)| (name, &bytes[..]))) {
-            let file = directory.join(name);
-            if !fs::read(&file).is_ok_and(|there| there == contents) {
-                tree::write_like(&file, contents, &tree::root().join(name))?;
-            }
-        }
-        tree::remove_others(directory, &self.names().map(|name| directory.join(name)).collect())
+        tree::mirror(directory, texts.chain(self.binaries.iter().map(|(name, bytes)| (name, &bytes[..]))))
     }
 }

@@ -189,8 +189,20 @@ pub fn copy(directory: &Path) -> Result<()> {
     crate::snapshot::Snapshot::of_tree()?.write(directory)
 }
 
+/// Makes `directory` hold exactly these files. Unchanged files keep their times, so cargo does not rebuild them.
+pub(crate) fn mirror<'a>(directory: &Path, files: impl Iterator<Item = (&'a String, &'a [u8])>) -> Result<()> {
+    let mut kept = BTreeSet::new();
+    for (name, contents) in files {
+        let file = directory.join(name);
+        if !fs::read(&file).is_ok_and(|there| there == contents) {
+            write_like(&file, contents, &root().join(name))?;
+        }
+        kept.insert(file);
+    }
+    remove_others(directory, &kept)
+}
+
 /// Removes all files below `folder` but these.
-#[cfg(feature = "full")]
 pub fn remove_others(folder: &Path, kept: &BTreeSet<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(folder).map_err(at(folder))? {
         let path = entry.map_err(at(folder))?.path();

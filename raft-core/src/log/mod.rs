@@ -38,6 +38,8 @@ pub struct RaftLog<S> {
     id: u64,
     /// Whether committed entries wait in the storage instead of being returned in a Ready.
     is_apply_paused: bool,
+    // lab:begin FIELDS RaftLog  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<S: Storage> RaftLog<S> {
@@ -65,6 +67,8 @@ impl<S: Storage> RaftLog<S> {
             applied,
             apply_unpersisted_limit: 0,
             is_apply_paused: false,
+            // lab:begin FIELDS RaftLog::initial  hint="the initial values of your own fields"
+            // lab:end
         })
     }
 

@@ -51,6 +51,8 @@ pub struct Progress {
     pub read_round: u64,
     /// The AppendEntries requests in flight.
     pub inflights: Inflights,
+    // lab:begin FIELDS Progress  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl Progress {
@@ -67,6 +69,8 @@ impl Progress {
             sent_commit: 0,
             read_round: 0,
             inflights,
+            // lab:begin FIELDS Progress::initial  hint="the initial values of your own fields"
+            // lab:end
         }
     }
 

@@ -66,6 +66,8 @@ pub(crate) struct ApplyRegion {
     /// Index and term of the entry that has removed this peer. Nothing is applied after it.
     pub(crate) removed_by: Option<(u64, u64)>,
     pub(crate) ext: ApplyExtensions,
+    // lab:begin FIELDS ApplyRegion  hint="your own fields; their initial values go into FIELDS ApplyRegion::initial"
+    // lab:end
 }
 
 impl ApplyRegion {
@@ -108,6 +110,8 @@ pub struct ApplyWorker<E: Engine> {
     gauge: Arc<Gauge>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) logger: Logger,
+    // lab:begin FIELDS ApplyWorker  hint="your own fields; their initial values go into FIELDS ApplyWorker::initial"
+    // lab:end
 }
 
 impl<E: Engine> ApplyWorker<E> {
@@ -135,6 +139,8 @@ impl<E: Engine> ApplyWorker<E> {
             responses: Vec::new(),
             destroyed: Vec::new(),
             logger,
+            // lab:begin FIELDS ApplyWorker::initial  hint="the initial values of your own fields"
+            // lab:end
         }
     }
 
@@ -263,6 +269,8 @@ impl<E: Engine> ApplyWorker<E> {
             is_halted: false,
             removed_by: None,
             ext,
+            // lab:begin FIELDS ApplyRegion::initial  hint="the initial values of your own fields"
+            // lab:end
         }))
     }
 

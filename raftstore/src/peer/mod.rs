@@ -95,6 +95,8 @@ pub struct Peer<E: Engine> {
     /// The tick until which [`Peer::prefers_batching`] is true.
     batching_until: u64,
     pub(crate) ext: Extensions,
+    // lab:begin FIELDS Peer  hint="your own fields; their initial values go into peer/lifecycle/create.rs"
+    // lab:end
 }
 
 impl<E: Engine> Peer<E> {

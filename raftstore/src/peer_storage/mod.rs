@@ -48,6 +48,8 @@ pub struct PeerStorage<E: Engine> {
     /// About how many bytes the log has, as far as it was written since the last start.
     log_bytes: u64,
     generation: Generation,
+    // lab:begin FIELDS PeerStorage  hint="your own fields; their initial values go into the next FIELDS blocks"
+    // lab:end
 }
 
 impl<E: Engine> PeerStorage<E> {
@@ -86,6 +88,8 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
+            // lab:begin FIELDS PeerStorage::initial  hint="the initial values of your own fields"
+            // lab:end
         };
         storage.last_term = match storage.truncated.index == last {
             true => storage.truncated.term,
@@ -113,6 +117,8 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
+            // lab:begin FIELDS PeerStorage::uninitialized  hint="the initial values of your own fields"
+            // lab:end
         })
     }
 

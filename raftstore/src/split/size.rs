@@ -91,6 +91,8 @@ pub struct RegionSize {
     idle_checks: u64,
     /// The bytes put since the last scan began, whatever its result.
     unscanned_bytes: u64,
+    // lab:begin FIELDS RegionSize  hint="your own fields; they start as Default::default()"
+    // lab:end
 }
 
 impl RegionSize {

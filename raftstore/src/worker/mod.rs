@@ -41,6 +41,8 @@ pub struct Worker<E: Engine> {
     tasks: Receiver<Task<E::Snapshot>>,
     snapshot_gc_patience: u32,
     logger: Logger,
+    // lab:begin FIELDS Worker  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<E: Engine> Worker<E> {
@@ -53,7 +55,16 @@ impl<E: Engine> Worker<E> {
         tasks: Receiver<Task<E::Snapshot>>,
         logger: Logger,
     ) -> Self {
-        Worker { engines, router, snapshots, tasks, snapshot_gc_patience: config.snapshot_gc_patience, logger }
+        Worker {
+            engines,
+            router,
+            snapshots,
+            tasks,
+            snapshot_gc_patience: config.snapshot_gc_patience,
+            logger,
+            // lab:begin FIELDS Worker::initial  hint="the initial values of your own fields"
+            // lab:end
+        }
     }
 
     /// Where the worker's tasks come from, for the driver to wait on.

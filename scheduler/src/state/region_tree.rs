@@ -33,6 +33,8 @@ pub struct RegionTree {
     /// Boxed, because nodes of the map are half empty.
     regions: BTreeMap<u64, Box<RegionInfo>>,
     by_store: StoreIndex,
+    // lab:begin FIELDS RegionTree  hint="your own fields; they start as Default::default()"
+    // lab:end
 }
 
 impl RegionTree {

@@ -148,10 +148,26 @@ fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>, fla
             let conditions = &next.selection.as_ref().ok_or_else(missing)?.conditions;
             let condition = |condition| Expression::new(condition, scope)?.into_condition(flags);
             let conditions = conditions.iter().map(condition).collect::<Result<_>>()?;
-            (Box::new(Selection { from, conditions }), types)
+            (
+                Box::new(Selection {
+                    from,
+                    conditions,
+                    // lab:begin FIELDS Selection::initial  hint="the initial values of your own fields"
+                    // lab:end
+                }),
+                types,
+            )
         }
         Ok(ExecType::TypeLimit) => {
-            (Box::new(Limit { from, left: next.limit.as_ref().ok_or_else(missing)?.limit }), types)
+            (
+                Box::new(Limit {
+                    from,
+                    left: next.limit.as_ref().ok_or_else(missing)?.limit,
+                    // lab:begin FIELDS Limit::initial  hint="the initial values of your own fields"
+                    // lab:end
+                }),
+                types,
+            )
         }
         Ok(ExecType::TypeTopN) => {
             let plan = next.top_n.as_ref().ok_or_else(missing)?;
@@ -160,7 +176,17 @@ fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>, fla
             };
             let order = plan.order_by.iter().map(by).collect::<Result<_>>()?;
             let limit = usize::try_from(plan.limit).unwrap_or(usize::MAX);
-            (Box::new(TopN { from, order, limit, types: types.clone() }), types)
+            (
+                Box::new(TopN {
+                    from,
+                    order,
+                    limit,
+                    types: types.clone(),
+                    // lab:begin FIELDS TopN::initial  hint="the initial values of your own fields"
+                    // lab:end
+                }),
+                types,
+            )
         }
         Ok(ExecType::TypeAggregation | ExecType::TypeStreamAgg) => {
             let aggregation = Aggregation::new(from, next.aggregation.as_ref().ok_or_else(missing)?, scope)?;

@@ -69,6 +69,8 @@ pub struct Scanner<'a, R: Reader + 'a> {
     short_value: Vec<u8>,
     /// Never contended. The lock lets a row fetch its value through `&self`.
     long_values: Mutex<LongValues<'a, R>>,
+    // lab:begin FIELDS Scanner  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<'a, R: Reader> Scanner<'a, R> {
@@ -109,6 +111,8 @@ impl<'a, R: Reader> Scanner<'a, R> {
             at: None,
             short_value,
             long_values,
+            // lab:begin FIELDS Scanner::initial  hint="the initial values of your own fields"
+            // lab:end
         })
     }
 

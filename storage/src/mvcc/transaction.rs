@@ -17,12 +17,21 @@ pub struct MvccTxn<'a, R> {
     pub(crate) locks: Option<&'a LockRecords>,
     start_ts: u64,
     pub(crate) changes: Vec<Modify>,
+    // lab:begin FIELDS MvccTxn  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<'a, R: Reader> MvccTxn<'a, R> {
     /// Creates the accessor for the transaction that started at `start_ts`.
     pub fn new(reader: &'a R, start_ts: u64) -> Self {
-        Self { reader, locks: None, start_ts, changes: Vec::new() }
+        Self {
+            reader,
+            locks: None,
+            start_ts,
+            changes: Vec::new(),
+            // lab:begin FIELDS MvccTxn::initial  hint="the initial values of your own fields"
+            // lab:end
+        }
     }
 
     /// Adds locks that are kept in memory and not in the engine.

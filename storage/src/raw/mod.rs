@@ -50,12 +50,21 @@ pub struct RawStore<S> {
     limits: Limits,
     clock: Arc<dyn WallClock>,
     quota: Arc<dyn MemoryQuota>,
+    // lab:begin FIELDS RawStore  hint="your own fields; their initial values go into the next FIELDS block"
+    // lab:end
 }
 
 impl<S: AnyStorage> RawStore<S> {
     /// Creates the commands over `storage`. `clock` decides when pairs expire.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>) -> Self {
-        Self { storage, limits, clock, quota: Arc::new(quota::Unlimited) }
+        Self {
+            storage,
+            limits,
+            clock,
+            quota: Arc::new(quota::Unlimited),
+            // lab:begin FIELDS RawStore::initial  hint="the initial values of your own fields"
+            // lab:end
+        }
     }
 
     /// Returns a handle whose multi-pair responses charge `quota` for each pair.

@@ -38,6 +38,7 @@ impl<E> EventQueue<E> {
 
     /// The next event and its time.
     pub fn pop(&mut self) -> Option<(VirtualTime, E)> {
+        crate::heartbeat::beat();
         self.heap.pop().map(|Reverse(scheduled)| (scheduled.at, self.events.remove(scheduled.place)))
     }
 

@@ -14,7 +14,7 @@
 //! | [`verdict`], [`panics`] | the report of a failed run |
 //! | [`external`], [`shrink`] | the faults and operations of a run by name, and the search for those that a failure needs |
 //!
-//! While a seed runs, no code reads the wall clock, spawns a thread or iterates over a randomly ordered map, so the
+//! While a seed runs, nothing depends on the wall clock, another thread or the order of a hash map, so the
 //! same seed always produces a byte-identical trace.
 
 pub mod beliefs;
@@ -24,6 +24,7 @@ mod compat;
 pub mod events;
 pub mod external;
 pub mod faults;
+mod heartbeat;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;

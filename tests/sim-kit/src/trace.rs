@@ -99,6 +99,7 @@ impl TraceEvent {
 impl Trace {
     /// An empty trace that keeps the newest `capacity` events.
     pub fn new(capacity: usize) -> Self {
+        crate::heartbeat::beat();
         Self {
             ring: VecDeque::with_capacity(capacity.min(DEFAULT_CAPACITY)),
             beliefs: Beliefs::new(capacity),

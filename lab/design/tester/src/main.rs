@@ -62,6 +62,8 @@ enum Command {
         /// The test's name. SEEDS selects the seed.
         name: String,
     },
+    #[command(flatten)]
+    Handout(built_in::HandoutCommand),
     /// Run one test in this process, with the arguments and the last line of a libtest program.
     #[command(hide = true, long_flag = "exact")]
     Exact {
@@ -88,26 +90,31 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     let labs = built_in::labs(&PROJECTS)?;
-    let project = match &command {
-        Command::TestProject { id, .. } => labs
-            .any_project(id)
-            .map_err(|_| format!("PROGRAM works with design-rpc, design-raft and design-mixed, but not with {id}"))?,
-        Command::ReplayTest { name } | Command::ShrinkTest { name } | Command::Exact { name, .. } => {
-            project_of_test(&labs, name)?
-        }
-    };
-    let program = program(project)?;
+    let with_program = |name: &str| project_of_test(&labs, name).and_then(|project| Ok((project, program(project)?)));
     match command {
-        Command::TestProject { only, milestone, .. } => {
+        Command::TestProject { id, only, milestone } => {
+            let unknown = |_| format!("PROGRAM works with design-rpc, design-raft and design-mixed, but not with {id}");
+            let project = labs.any_project(&id).map_err(unknown)?;
+            let program = program(project)?;
             // One message, instead of the same failure in every test.
             program
                 .check()
                 .map_err(|broken| format!("`{}` fails with {}\n{}", program.command, broken.id, broken.details))?;
             built_in::run(project, &only, milestone)?;
         }
-        Command::ReplayTest { name } => built_in::replay(&name)?,
-        Command::ShrinkTest { name } => built_in::shrink(&name)?,
-        Command::Exact { name, .. } => return Ok(run_test(project, name.leak(), &program)),
+        Command::ReplayTest { name } => {
+            with_program(&name)?;
+            built_in::replay(&name)?;
+        }
+        Command::ShrinkTest { name } => {
+            with_program(&name)?;
+            built_in::shrink(&name)?;
+        }
+        Command::Handout(command) => built_in::run_in_handout(&labs, command)?,
+        Command::Exact { name, .. } => {
+            let (project, program) = with_program(&name)?;
+            return Ok(run_test(project, name.leak(), &program));
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -52,13 +52,11 @@ pub fn run(out: &Path, release: usize) -> Result<usize> {
 
     let mut projects = track.projects()?;
     projects.retain(|project| files.contains_key(&format!("{DIRECTORY}{}/project.toml", project.suffix())));
-    let sources: Vec<String> =
-        projects.iter().filter_map(|it| Some(format!("{}/src/", it.solution.as_ref()?))).collect();
-    given::record_files(out, files.keys().filter(|name| !sources.iter().any(|source| name.starts_with(source))))?;
+    given::record(out)?;
     workflow::write(out, &projects, workflow::RUST_CACHE)?;
 
     let ids: Vec<&str> = projects.iter().map(|project| project.id.as_str()).collect();
-    let written = files.keys().map(String::as_str).chain([given::FILE]).chain(workflow::FILES);
+    let written = files.keys().map(String::as_str).chain(workflow::FILES);
     let count = |name| fs::read_to_string(out.join(name)).map(|text| text.lines().count()).map_err(at(name));
     let lines = written.map(count).sum::<Result<usize>>()?;
     println!("{}: release {release} of {}, {lines} lines: {}", out.display(), track.releases.len(), ids.join(", "));

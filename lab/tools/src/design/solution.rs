@@ -4,10 +4,9 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use proc_macro2::{TokenStream, TokenTree};
-
 use crate::{
     error::{Result, at},
+    markers::tokens,
     tree,
 };
 
@@ -54,9 +53,23 @@ impl Solution {
         Ok(solution)
     }
 
-    /// The same, but a [rejection](Self::rejection) is an error too.
+    /// The same without the student's own tests. A [rejection](Self::rejection) is an error too.
     pub fn accept(root: &Path, package: &str) -> std::result::Result<Self, String> {
-        Self::read(root, package).and_then(|solution| solution.rejection().map_or(Ok(solution), Err))
+        let solution = Self::read(root, package)?.without_tests();
+        solution.rejection().map_or(Ok(solution), |reason| Err(format!("{package}/{reason}")))
+    }
+
+    /// The graded tests never compile the crate's own, so those need not follow the rules.
+    fn without_tests(mut self) -> Self {
+        let mut modules = Vec::new();
+        for (name, code) in &mut self.0 {
+            let (rest, names) = tokens::without_tests(code);
+            let parent = ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name);
+            modules.extend(names.iter().flat_map(|it| [format!("{parent}/{it}.rs"), format!("{parent}/{it}/")]));
+            *code = rest;
+        }
+        self.0.retain(|name, _| !modules.iter().any(|module| name.starts_with(module)));
+        self
     }
 
     /// What the crate `package` holds in a handout.
@@ -69,42 +82,22 @@ impl Solution {
     /// Why the grader does not run this code, if it does not.
     pub fn rejection(&self) -> Option<String> {
         if !self.0.contains_key("src/lib.rs") {
-            return Some("the solution has no src/lib.rs".to_owned());
+            return Some("src/lib.rs is missing".to_owned());
         }
-        self.0.iter().find_map(|(name, code)| match code.parse() {
-            Err(_) => Some(format!("{name} has a bracket, string or comment that is not closed")),
-            Ok(tokens) => forbidden(tokens).map(|(word, danger)| {
-                format!("{name} contains the forbidden identifier `{word}`, with which code could {danger}; rename or remove it")
+        self.0.iter().find_map(|(name, code)| match tokens::identifiers(code) {
+            Err(line) => Some(format!("{name}:{line}: a bracket, string or comment is not closed")),
+            Ok(identifiers) => identifiers.iter().find_map(|tokens::Identifier { word, line, .. }| {
+                let (_, danger) = FORBIDDEN.iter().find(|(words, _)| words.contains(&word.as_str()))?;
+                Some(format!(
+                    "{name}:{line}: forbidden identifier `{word}`, with which code could {danger}; rename or remove it"
+                ))
             }),
         })
     }
 
     /// Replaces the source code of the crate in `directory`.
-    #[cfg(feature = "full")]
     pub fn write(&self, directory: &Path) -> Result<()> {
         tree::remove(&directory.join("src"))?;
         self.0.iter().try_for_each(|(name, code)| tree::write(&directory.join(name), code))
     }
-}
-
-/// The first forbidden identifier and its danger. Strings, comments and the lifetime `'static` do not count.
-fn forbidden(tokens: TokenStream) -> Option<(String, &'static str)> {
-    // Not recursive, because a submission chooses how deeply its brackets nest.
-    let (mut groups, mut is_lifetime) = (vec![tokens], false);
-    while let Some(group) = groups.pop() {
-        for token in group {
-            match &token {
-                TokenTree::Group(inner) => groups.push(inner.stream()),
-                TokenTree::Ident(identifier) if !is_lifetime => {
-                    let word = identifier.to_string().trim_start_matches("r#").to_owned();
-                    if let Some((_, danger)) = FORBIDDEN.iter().find(|(words, _)| words.contains(&word.as_str())) {
-                        return Some((word, danger));
-                    }
-                }
-                _ => {}
-            }
-            is_lifetime = matches!(&token, TokenTree::Punct(mark) if mark.as_char() == '\'');
-        }
-    }
-    None
 }

@@ -140,7 +140,8 @@ fn the_grader_replaces_a_missing_rejected_or_broken_layer_by_its_starter() {
         let is_broken = packages.iter().any(|package| installed(package).0["src/lib.rs"] == "broken");
         if is_broken { Err(Error::DoesNotCompile { errors: "E0425".to_owned() }) } else { Ok(()) }
     };
-    let notes = layers::install(submission.path(), &packages, &[].into(), copy.path(), compile).unwrap();
+    let notes =
+        layers::install(submission.path(), &packages, &[].into(), copy.path(), Solution::starter, compile).unwrap();
     assert_eq!((notes.len(), installed(&packages[1]).0["src/lib.rs"].as_str()), (3, "sound"));
     for (package, reason) in [(&packages[0], "E0425"), (&packages[2], "`unsafe`"), (&packages[3], "is missing")] {
         assert!(installed(package) == Solution::starter(package).unwrap(), "{package}");

@@ -42,6 +42,7 @@ pub struct ProjectFile {
     id: String,
     title: String,
     seconds: u64,
+    stall_seconds: Option<u64>,
     solution: Option<String>,
     #[serde(default)]
     layers: Vec<String>,
@@ -85,6 +86,7 @@ impl ProjectFile {
             title: self.title,
             cargo: self.cargo,
             seconds: self.seconds,
+            stall_seconds: self.stall_seconds,
             tests: tests.collect(),
             solution: self.solution,
             layers: self.layers,

@@ -1,31 +1,32 @@
 //! Grades one upload: tests the student's code in a copy of its edition, in the sandbox.
 //!
-//! A guided project takes only its exercises, the helper blocks and added imports, and has our solution of all other
-//! projects. A design project takes the source files of the student's crate. So a mistake costs only its own project's
-//! points, and no other change by a student has any effect. The simulator's tests follow from their seeds, so a
-//! submission gets the same result on any machine.
+//! A guided project takes what its [`View`] has, and a design project the source files of the student's crate. No other
+//! change by a student has any effect. The simulator's tests follow from their seeds, so a submission gets the same
+//! result on any machine.
 
 use std::{
     cell::{OnceCell, RefCell},
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     path::{Path, PathBuf},
     thread,
     time::SystemTime,
 };
 
 use super::{
+    answer,
     diagnostics::{self, with_absolute_macros},
     edition::{Edition, Editions},
     layers, program,
     sheet::{Graded, Mark, Sheet},
     submission::{self, Submission},
     upload::{Layout, Upload},
+    view::View,
 };
 use crate::{
     design::{Solution, language::Language},
     error::{Error, Result, at},
     labs::{Labs, Project, Test},
-    markers::{Region, blank, tag_of},
+    markers::tag_of,
     sandbox::{self, Limits},
     test_project::{Run, Runner, find, graded, sources::Sources},
     tree,
@@ -35,7 +36,7 @@ use crate::{
 const STACK: usize = 1 << 30;
 
 /// The marks of a project, or why its tests did not run.
-type Verdict = std::result::Result<Graded, String>;
+type Verdict = super::view::Verdict<Graded>;
 
 /// The guided track's part of a [`Sheet`].
 #[derive(Default)]
@@ -150,11 +151,21 @@ impl Desk {
             self.allot_time(project);
             projects.extend(self.grade_design(upload, project)?.map(|it| or_zero(it, project, project)));
         }
+        self.add_answers(upload, &mut projects);
         warnings.extend(upload.warnings.iter().chain(upload.refusals.values().take(1)).cloned());
         let has_run = projects.iter().any(|project| project.refusal.is_none());
         let sandbox = has_run.then(sandbox::current).transpose()?.map(|it| it.to_string());
         let sheet = Sheet { edition, sandbox, warnings, ..Sheet::new(student.to_owned(), projects) };
         Ok(sheet.located(|file| submission::marked_file(&upload.root, file)))
+    }
+
+    fn add_answers(&self, upload: &Upload, projects: &mut [Graded]) {
+        let question = |id: &str| self.labs.design.iter().find(|it| it.id == id && it.has_question());
+        let is_only = projects.iter().filter(|it| question(&it.id).is_some()).count() == 1;
+        for graded in projects {
+            let find = |project| answer::find(&upload.answers, project, &self.labs.design, is_only).unwrap_or_default();
+            graded.answer = question(&graded.id).map(find).map(str::to_owned);
+        }
     }
 
     fn chosen<'a>(&'a self, projects: &'a [Project]) -> impl Iterator<Item = &'a Project> {
@@ -171,12 +182,7 @@ impl Desk {
         for edition in self.editions.recognise(&placed(Edition::Full)?.root, || Ok(&placed(Edition::First)?.root))? {
             let (course, upload) = (self.editions.course(edition)?, placed(edition)?);
             let warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
-            let (mut submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
-            // A file that was not uploaded is as it was handed out.
-            let files = course.markers.names().zip(course.markers.files());
-            for (_, file) in files.filter(|(name, _)| submission::marked_file(&upload.root, name).is_none()) {
-                file.regions.iter().for_each(|region| submission.supply(region, blank::todo(file, region)));
-            }
+            let (submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
             for project in &chosen {
                 let Ok(theirs) = course.labs.project(&project.id) else { continue };
                 self.allot_time(project);
@@ -206,47 +212,43 @@ impl Desk {
         theirs: &Project,
     ) -> Result<Option<Verdict>> {
         let course = self.editions.course(edition)?;
-        let is_taken = |region: &&Region| region.names().any(|name| theirs.grades(&region.tag, name));
-        let taken: Vec<&Region> = course.markers.regions().filter(is_taken).collect();
-        let own: Vec<&Region> = taken.iter().copied().filter(|region| region.tag == tag_of(project)).collect();
-        let files = course.markers.names().zip(course.markers.files());
-        let files =
-            Vec::from_iter(files.filter(|(_, file)| file.regions.iter().any(|it| is_taken(&it))).map(|it| it.0));
+        let files = course.markers.iter().filter(|(_, file)| file.regions.iter().any(|it| theirs.owns(it)));
+        let files = Vec::from_iter(files.map(|(name, _)| name));
         if let Some(refusal) = files.iter().find_map(|name| upload.refusals.get(*name)) {
             return Ok(Some(Err(refusal.clone())));
         }
-        if self.ids.is_empty() && !submission.has_begun(&own) {
+        let mut own = course.markers.regions().filter(|region| region.tag == tag_of(project));
+        if self.ids.is_empty() && !own.any(|region| submission.has_begun(region)) {
             return Ok(None);
         }
-        let missing = Vec::from_iter(files.iter().filter(|name| submission::marked_file(&upload.root, name).is_none()));
-        if missing.len() == files.len() {
+        if files.iter().all(|name| submission.file(name).is_none()) {
             return Ok(Some(Err(upload.lacks("file with this project's exercises"))));
         }
-        if let Some(refusal) = submission.refusal(&taken) {
-            return Ok(Some(Err(refusal)));
-        }
-        let piece = |region: &Region| submission.piece(region).filter(|_| taken.contains(&region)).cloned();
-        let attempt = |helpers: &BTreeMap<&str, String>| {
-            let block = |name: &str| helpers.get(name).map_or("", String::as_str);
-            let code = |file: &_, region: &_| piece(region).or_else(|| with_absolute_macros(file, region));
-            course.files.filled(&course.markers, block, code).write(&self.tree(edition))?;
-            let sources = Sources::of(&self.tree(edition));
-            let is_hidden = |exercise: &String| taken.iter().all(|it| *exercise != format!("{} {}", it.tag, it.name));
-            let redact =
-                |errors: String| diagnostics::without_solution(&errors, |at| sources.exercise_at(at).filter(is_hidden));
-            self.run(edition, project, theirs).map(|verdict| verdict.map_err(redact))
+        let view = match View::new(&course.labs, theirs, &course.markers, submission) {
+            Ok(view) => view,
+            Err(refusal) => return Ok(Some(Err(refusal))),
         };
-        let versions = submission.helper_versions(&taken);
-        let mut verdict = attempt(&versions[0])?;
-        for helpers in &versions[1..] {
-            if verdict.is_err() {
-                // The first errors are those that the student sees too.
-                verdict = attempt(helpers)?.or(verdict);
-            }
+        let mut verdict = self.run_view(&view, edition, project, theirs)?;
+        // Earlier handouts promised that a mistake costs points only in its own project.
+        if !submission.has_field_blocks() && !verdict.as_ref().is_ok_and(|it| it.points == it.possible) {
+            let isolated = self.run_view(&view.isolated(theirs), edition, project, theirs)?;
+            verdict = std::cmp::max_by_key(isolated, verdict, |it| it.as_ref().ok().map(|graded| graded.points));
         }
-        self.check_machine(edition, theirs, &verdict)?;
-        let replaced = missing.iter().map(|name| format!("{name} is not in the upload, so its exercises are stubs"));
-        Ok(Some(verdict.map(|graded| Graded { replaced: replaced.collect(), ..graded })))
+        self.check_machine(edition, theirs, &verdict).map(|()| Some(verdict))
+    }
+
+    fn run_view(&self, view: &View, edition: Edition, project: &Project, theirs: &Project) -> Result<Verdict> {
+        let course = self.editions.course(edition)?;
+        let mut copy = course.files.filled(&course.markers, |_| "", |_, _| None);
+        let verdict = view.compile(with_absolute_macros, |files| {
+            copy.texts.extend(files.clone());
+            copy.write(&self.tree(edition))?;
+            let sources = Sources::of(&self.tree(edition));
+            let hidden = |at: &_| sources.exercise_at(at).filter(|exercise| view.is_given(exercise));
+            Ok(self.run(edition, project, theirs)?.map_err(|errors| diagnostics::without_solution(&errors, hidden)))
+        })?;
+        let explain = |errors| [vec![errors], view.notes.clone()].concat().join("\n");
+        Ok(verdict.map(|(graded, replaced)| Graded { replaced, ..graded }).map_err(explain))
     }
 
     /// Fails if a submission did not compile because this machine cannot build the project at all.
@@ -294,8 +296,9 @@ impl Desk {
     fn grade_design(&self, upload: &Upload, project: &Project) -> Result<Option<Verdict>> {
         let has_begun = project.packages().any(|it| upload.begun.contains(it) || upload.refusals.contains_key(it));
         // A project that tests the solution of others counts once the student has its release.
-        let has_own_solution = project.solution.iter().any(|it| it.split('/').any(|part| part == project.suffix()));
-        if self.ids.is_empty() && !(has_begun && (has_own_solution || upload.released.contains(project.suffix()))) {
+        if self.ids.is_empty()
+            && !(has_begun && (project.has_own_solution() || upload.released.contains(project.suffix())))
+        {
             return Ok(None);
         }
         let Some(package) = &project.solution else { return self.grade_layers(upload, project).map(Some) };
@@ -326,7 +329,8 @@ impl Desk {
         let copy = self.tree(Edition::Full);
         let runner = Runner::of_copy(&copy, &self.build(Edition::Full)).locked_in();
         let compile = || runner.build(&project.cargo).map(drop);
-        let replaced = layers::install(&upload.root, &project.layers, &upload.refusals, &copy, compile)?;
+        let replaced =
+            layers::install(&upload.root, &project.layers, &upload.refusals, &copy, Solution::starter, compile)?;
         Ok(self.run(Edition::Full, project, project)?.map(|graded| Graded { replaced, ..graded }))
     }
 
@@ -382,11 +386,13 @@ pub(super) fn marks(
     refusal: Option<String>,
     passed: impl Fn(&Test) -> bool,
 ) -> Graded {
+    let exists = |test: &&Test| theirs.tests.iter().any(|it| it.name == test.name);
     let mark = |test: &Test| {
-        let (name, title, possible) = (test.name.clone(), test.title.clone(), test.points);
+        let parts = project.tests.iter().filter(|it| it.split_from.as_ref() == Some(&test.name) && !exists(it));
+        let possible = test.points + parts.map(|it| it.points).sum::<u32>();
+        let (name, title) = (test.name.clone(), test.title.clone());
         Mark { name, title, points: if passed(test) { possible } else { 0 }, possible, complaint: None }
     };
-    let exists = |test: &&Test| theirs.tests.iter().any(|it| it.name == test.name);
     let tests: Vec<Mark> = project.tests.iter().filter(exists).map(mark).collect();
     Graded {
         id: project.id.clone(),

@@ -15,7 +15,7 @@ use crate::{
     design,
     error::{Error, Result},
     handout,
-    labs::{Labs, Project},
+    labs::{Labs, Project, Test},
     markers::{self, Markers},
     snapshot::Snapshot,
     stamp::{self, Stamp},
@@ -128,8 +128,9 @@ impl Editions {
     /// The edition lacks one of the instructor's tests, and the submission selected it.
     pub fn warnings(&self, edition: Edition, theirs: &Labs, projects: &[&Project]) -> Result<Vec<String>> {
         let known: BTreeSet<&str> = theirs.projects.iter().flat_map(|it| &it.tests).map(|it| &*it.name).collect();
-        let ours = projects.iter().flat_map(|it| &it.tests).map(|it| &*it.name);
-        let missing = ours.filter(|name| !known.contains(name)).collect::<Vec<_>>().join(", ");
+        let ours = projects.iter().flat_map(|it| &it.tests);
+        let lacks = |test: &&Test| !test.split_from.iter().chain([&test.name]).any(|it| known.contains(it.as_str()));
+        let missing = Vec::from_iter(ours.filter(lacks).map(|it| &*it.name)).join(", ");
         let remedy = "set EDITION=2 to grade in this tree, or EDITION=1 or 1:COMMIT to accept the earlier handout";
         if !missing.is_empty() {
             let lack = format!("edition {} lacks these tests of labs.toml: {missing}", self.title(edition));
@@ -200,9 +201,11 @@ impl Editions {
         let submission = Submission::read(directory, markers);
         let lines = |code: &str| -> BTreeSet<String> {
             let given = markers::skeleton(code);
-            given.lines().take_while(|line| *line != "#[cfg(test)]").map(|line| line.trim().to_owned()).collect()
+            let lines = given.lines().take_while(|line| *line != "#[cfg(test)]");
+            lines.filter(|line| !line.contains(markers::FIELDS)).map(|line| line.trim().to_owned()).collect()
         };
-        let files = markers.names().zip(markers.files()).filter_map(|(name, given)| {
+        let files = markers.iter().filter(|(_, file)| file.regions.iter().any(|it| it.is_exercise()));
+        let files = files.filter_map(|(name, given)| {
             let (ours, theirs) = (lines(&given.text), lines(&super::submission::marked_file(directory, name)?));
             Some(ours.intersection(&theirs).count() as isize - ours.symmetric_difference(&theirs).count() as isize)
         });

@@ -17,9 +17,10 @@ pub fn install(
     layers: &[String],
     refusals: &BTreeMap<String, String>,
     copy: &Path,
+    starter: impl Fn(&str) -> Result<Solution>,
     compile: impl Fn() -> Result<()>,
 ) -> Result<Vec<String>> {
-    let install_starter = |package: &str| Solution::starter(package)?.write(&copy.join(package));
+    let install_starter = |package: &str| starter(package)?.write(&copy.join(package));
     let (mut accepted, mut notes) = (Vec::new(), Vec::new());
     let mut replace = |package: &str, reason: String| {
         notes.push(format!("{package} was replaced by its starter, so the tests that need it fail: {reason}"));

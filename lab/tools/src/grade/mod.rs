@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `submission.rs` | the exercises and helper blocks of a student's tree |
 //! | `scope.rs` | which added imports are graded |
-//! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
+//! | `view.rs` | what of them counts for a project, in the grader and on the student's machine |
+//! | `given.rs` | the given code that a handout carries for that |
+//! | `answer.rs` | the answers to the design questions |
 //! | `program.rs`, `toolchain.rs` | solutions in other languages |
 //! | `class.rs`, `upload/`, `desk.rs`, `diagnostics/`, `sheet.rs` | `make grade`, step by step |
 //! | `autograder/` | the same on Gradescope |
@@ -12,6 +14,7 @@
 //! | `edition.rs` | the given code that a submission was written against |
 //! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
 
+pub mod answer;
 #[cfg(feature = "archives")]
 pub mod autograder;
 #[cfg(feature = "full")]
@@ -27,18 +30,18 @@ mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
-#[cfg(feature = "full")]
 pub mod layers;
 #[cfg(feature = "full")]
 pub mod program;
 #[cfg(feature = "guided")]
-mod scope;
+pub mod scope;
 #[cfg(feature = "full")]
 mod sheet;
-mod submission;
+pub mod submission;
 #[cfg(all(test, feature = "full"))]
 mod tests;
 #[cfg(feature = "full")]
 mod toolchain;
 #[cfg(feature = "full")]
 mod upload;
+pub mod view;

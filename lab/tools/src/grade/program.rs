@@ -52,7 +52,14 @@ pub(super) fn tester(file: PathBuf, toolchain: &Toolchain, solution: &Job) -> Re
     // With both set, the printed replay commands are those of the student's handout.
     let mut variables = ["PROGRAM", "DEFAULT_PROGRAM"].map(|name| (name.to_owned(), solution.shell_command())).to_vec();
     variables.push(("CARGO_TARGET_DIR".to_owned(), "target".to_owned()));
-    Ok(Program { name: sandbox::TESTER.to_owned(), file, package, locked_in: true, variables })
+    Ok(Program {
+        name: sandbox::TESTER.to_owned(),
+        file,
+        package,
+        locked_in: true,
+        variables,
+        guard: Default::default(),
+    })
 }
 
 pub(super) fn build_tester() -> Result<PathBuf> {

@@ -6,15 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
 use super::submission::{FORBIDDEN, TEST_MACROS, words};
 use crate::markers::imports::{self, Import, is};
 
 const ITEM_KEYWORDS: [&str; 9] = ["const", "enum", "fn", "mod", "static", "struct", "trait", "type", "union"];
 
 /// The names in the given code of one file.
-#[derive(Default, Deserialize, Serialize)]
+#[derive(Debug, PartialEq)]
 pub struct Scope {
     imports: BTreeSet<String>,
     /// What it defines or imports at its top level.

@@ -8,6 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use super::answer;
 use crate::{
     error::Result,
     labs::Project,
@@ -16,13 +17,16 @@ use crate::{
         complaint::{self, Tested},
         report,
         sources::Sources,
-        suspects::{self, Scope, Suspect, Symptoms},
+        suspects::{self, Suspect, Symptoms},
     },
     verdict,
 };
 
 /// How many lines of a complaint the report shows; `grade.json` has all of them.
 const LINES: usize = 40;
+
+/// How many characters of an answer the report shows: about five times the 600 words that a question allows.
+const ANSWER_LENGTH: usize = 20_000;
 
 /// `grade.json`.
 #[derive(Debug, Deserialize, Serialize)]
@@ -74,6 +78,9 @@ pub struct Graded {
     /// The efficiency figures of a passing test. The last line has the score.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub efficiency: Vec<String>,
+    /// The answer to its design question, if it has one; empty if the upload lacks the answer.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub answer: Option<String>,
 }
 
 /// A test.
@@ -151,8 +158,21 @@ impl Graded {
             complaints.push(complaint);
         }
         let tested = self.tests.iter().zip(&complaints).map(|(test, it)| (test.name.as_str(), it.as_ref()));
-        self.suspects = Symptoms::of(project, tree)?.rank(project, &tested.collect::<Vec<Tested>>(), Scope::Graded);
+        self.suspects = Symptoms::of(project, tree)?.rank(project, &tested.collect::<Vec<Tested>>());
         Ok(self)
+    }
+
+    /// The answer as a quotation, so that it cannot pass for a part of the report, or that it is missing.
+    pub fn answer_lines(&self) -> Vec<String> {
+        let Some(answer) = &self.answer else { return Vec::new() };
+        if answer.is_empty() {
+            return vec![format!("{} is missing or empty: the design question has no answer", answer::FILE)];
+        }
+        let shown: String = answer.chars().take(ANSWER_LENGTH).collect();
+        let mut lines = vec![format!("{}, {} words, graded by hand:", answer::FILE, answer.split_whitespace().count())];
+        lines.extend(shown.lines().map(|line| format!("> {line}")));
+        lines.extend((shown.len() < answer.len()).then(|| "... the upload has the rest".to_owned()));
+        lines
     }
 
     /// Its part of the report: the lost points first, and then the passed tests in one line.
@@ -204,7 +224,8 @@ impl Display for Sheet {
         for project in projects {
             let Graded { id, title, points, possible, .. } = project;
             writeln!(formatter, "\nproject {id}: {title}, {points} of {possible} points")?;
-            project.lines().iter().try_for_each(|line| writeln!(formatter, "  {}", printable(line)))?;
+            let lines = [project.lines(), project.answer_lines()].concat();
+            lines.iter().try_for_each(|line| writeln!(formatter, "  {}", printable(line)))?;
         }
         Ok(())
     }

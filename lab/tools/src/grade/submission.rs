@@ -1,17 +1,12 @@
-//! What a student has written: the exercises, helper blocks and added imports of their tree, and nothing else of it.
+//! What a student has written: the exercises, field blocks, helper blocks and added imports, and nothing else.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use proc_macro2::TokenStream;
-
-#[cfg(feature = "guided")]
 use super::scope::Scope;
-#[cfg(feature = "guided")]
-use crate::markers::imports::Import;
-use crate::markers::{Markers, Region, helpers, pieces_of};
+use crate::markers::{self, Marked, Markers, Region, helpers, imports::Import, tokens};
 
-/// Words that no piece may have outside of its comments. With them a piece could end the test's process and call that a success, or have the compiler read
-/// files and variables of who grades. None of the solution's pieces needs one.
+/// The identifiers that graded code must not contain. With them it could end a test's process with success, or make the
+/// compiler read the grader's files and variables.
 pub const FORBIDDEN: [&str; 11] = [
     "env",
     "extern",
@@ -36,127 +31,112 @@ const LARGEST: u64 = 1 << 20;
 /// Directories with pieces that earlier handouts had elsewhere: today's path, then the earlier one.
 const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
 
-/// The pieces of a tree, by the tag of the project and the name.
+/// A student's graded code.
 #[derive(Default)]
 pub struct Submission {
-    pieces: BTreeMap<(String, String), String>,
-    /// The code of the helper blocks, by file.
-    helpers: BTreeMap<String, String>,
-    /// The graded imports that were added outside them, by file.
-    #[cfg(feature = "guided")]
-    imports: BTreeMap<String, Vec<Import>>,
+    /// The exercises and field blocks, by tag and name.
+    pieces: BTreeMap<(String, String), Code>,
+    files: BTreeMap<String, File>,
+}
+
+/// Code between two markers.
+#[derive(Debug, PartialEq)]
+pub struct Code {
+    /// The lines between the markers.
+    pub text: String,
+    /// The line of the opening marker; the first line is 1.
+    pub line: usize,
+}
+
+/// The rest of a submitted file.
+pub struct File {
+    /// Its helper block, without the student's own tests.
+    pub helpers: Code,
+    /// The graded imports that were added outside that block.
+    pub imports: Vec<Import>,
+    /// What is wrong with its markers, each with the place.
+    problems: Vec<String>,
 }
 
 impl Submission {
-    /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
-    #[cfg(feature = "guided")]
+    /// Reads those files of a directory that have markers in the given code.
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let mut submission = Self::read_files(folder, markers.names());
-        for (name, given) in markers.names().zip(markers.files()) {
-            let Some(text) = marked_file(folder, name) else { continue };
-            let scope = Scope::of(&given.text);
-            let graded = scope.added(&text).into_iter().filter(|(_, objection)| objection.is_none());
-            submission.imports.insert(name.to_owned(), graded.map(|(import, _)| import).collect());
-            submission.helpers.insert(name.to_owned(), scope.helpers(&text).0);
-        }
-        submission
-    }
-
-    /// Reads only the exercises and helper blocks, of the files with these names.
-    pub fn read_files<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> Self {
         let mut submission = Self::default();
-        for name in names {
-            let Some(text) = marked_file(folder, name) else {
-                continue;
-            };
-            submission.pieces.extend(pieces_of(&text));
-            submission.helpers.insert(name.to_owned(), helpers::code_of(&text));
+        for (name, given) in markers.iter() {
+            let Some(text) = marked_file(folder, name) else { continue };
+            let (mut block, mut imports) = (helpers::code_of(&text), Vec::new());
+            // Parsing takes long, and most files have no edit outside their markers.
+            if text != given.text && markers::skeleton(&text) != markers::skeleton(&given.text) {
+                let scope = Scope::of(&given.text);
+                imports.extend(scope.added(&text).into_iter().filter(|(_, why)| why.is_none()).map(|(it, _)| it));
+                block = scope.helpers(&text).0;
+            }
+            let line = helpers::lines_of(&text).unwrap_or_default().start;
+            let helpers = Code { text: tokens::without_tests(&block).0, line };
+            let problems = markers::problems_in(&text).into_iter().take(3);
+            let problems = problems.map(|(line, why)| format!("\n{name}:{}: {why}", line + 1)).collect();
+            submission.files.insert(name.to_owned(), File { helpers, imports, problems });
+            let file = Marked { regions: markers::regions_in(&text), text };
+            for region in &file.regions {
+                let code = Code { text: file.piece(region), line: region.begin + 1 };
+                submission.pieces.insert((region.tag.clone(), region.name.clone()), code);
+            }
         }
         submission
     }
 
-    /// The helper blocks by file, in the distinct versions that the grader tries with the `taken` exercises until one
-    /// compiles. Each has fewer of the added imports, because an import may name something that the grader does not
-    /// have, such as a helper in an ungraded file, or an item of an earlier handout.
-    #[cfg(feature = "guided")]
-    pub fn helper_versions(&self, taken: &[&Region]) -> Vec<BTreeMap<&str, String>> {
-        let code = taken.iter().filter_map(|region| self.piece(region)).chain(self.helpers.values());
-        let mentioned: std::collections::BTreeSet<&str> = code.flat_map(|code| words(code)).collect();
-        let is_needed =
-            |import: &Import| import.in_std().is_some() || import.is_named() && mentioned.contains(import.name());
-        let version = |keep: &dyn Fn(&Import) -> bool| {
-            let blocks = self.helpers.iter().map(|(name, block)| {
-                let imports = self.imports.get(name).into_iter().flatten().filter(|import| keep(import));
-                (name.as_str(), imports.fold(block.clone(), |block, import| block + &format!("{import}\n")))
-            });
-            blocks.collect()
-        };
-        let mut versions = vec![
-            version(&|_| true),
-            version(&|import| is_needed(import) || !import.is_named()),
-            version(&is_needed),
-            version(&|import| import.in_std().is_some()),
-            version(&|_| false),
-        ];
-        versions.dedup();
-        versions
+    /// A file, if it was submitted.
+    pub fn file(&self, name: &str) -> Option<&File> {
+        self.files.get(name)
     }
 
-    /// The solution.
-    #[cfg(test)]
-    fn solution(markers: &Markers) -> Self {
-        Self::read(crate::tree::root(), markers)
-    }
-
-    /// A piece.
-    pub fn piece(&self, region: &Region) -> Option<&String> {
+    /// An exercise or a field block.
+    pub fn piece(&self, region: &Region) -> Option<&Code> {
         region.names().find_map(|name| self.pieces.get(&(region.tag.clone(), name.clone())))
     }
 
-    /// Sets the code of an exercise that the submission lacks.
+    /// The same in the file `name`, or why the grader rejects it.
+    pub fn accepted_piece(&self, name: &str, region: &Region) -> Result<&str, String> {
+        let kind = if region.is_exercise() { "exercise" } else { "the block" };
+        let place = format!("{kind} {} {}", region.tag, region.name);
+        let problems = || self.file(name).map(|file| file.problems.concat()).unwrap_or_default();
+        let lost = || format!("{name}: the markers of {place} are missing or invalid; restore them{}", problems());
+        self.piece(region).ok_or_else(lost)?.accepted(name, &place, &[])
+    }
+
+    /// The helper block of a file, or why the grader rejects it.
+    pub fn accepted_helpers(&self, name: &str) -> Result<&str, String> {
+        self.file(name).map_or(Ok(""), |file| file.helpers.accepted(name, "the helper block", &TEST_MACROS))
+    }
+
+    /// Whether an exercise has been started.
+    pub fn has_begun(&self, region: &Region) -> bool {
+        self.piece(region).is_some_and(|code| !code.text.trim_start().starts_with("todo!("))
+    }
+
+    /// Whether it has a field block, as no handout of version 0.1.2 or earlier has.
     #[cfg(feature = "full")]
-    pub fn supply(&mut self, region: &Region, code: String) {
-        if self.piece(region).is_none() {
-            self.pieces.insert((region.tag.clone(), region.name.clone()), code);
+    pub fn has_field_blocks(&self) -> bool {
+        self.pieces.keys().any(|(tag, _)| tag == markers::FIELDS)
+    }
+}
+
+impl Code {
+    /// The text, unless it breaks a rule. It may call the `macros`, but not use their names otherwise.
+    fn accepted(&self, file: &str, place: &str, macros: &[&str]) -> Result<&str, String> {
+        let at = |line: usize, why: &str| format!("{file}:{}: {place} {why}", self.line + line);
+        // An open string or bracket would take in the code after it, which may be the solution's.
+        let unclosed = |line| at(line, "has a bracket, string or comment that is not closed, or not opened");
+        for tokens::Identifier { word, line, calls_macro } in tokens::identifiers(&self.text).map_err(unclosed)? {
+            if FORBIDDEN.contains(&word.as_str()) {
+                return Err(at(line, &format!("contains the forbidden word `{word}`; rename or remove it")));
+            }
+            if macros.contains(&word.as_str()) && !calls_macro {
+                return Err(at(line, &format!("uses the name `{word}` other than to call that macro; rename it")));
+            }
         }
+        Ok(&self.text)
     }
-
-    /// Why the pieces of a project cannot be graded, if that is so. `None` is for pieces that are still to be written, too: their tests tell.
-    pub fn refusal(&self, regions: &[&Region]) -> Option<String> {
-        let in_exercises = regions.iter().find_map(|region| {
-            let place = format!("exercise {} {}", region.tag, region.name);
-            let Some(piece) = self.piece(region) else {
-                return Some(format!("the markers of {place} are missing or invalid"));
-            };
-            checked(piece, &place).err()
-        });
-        // Every project is compiled with all helper blocks, because an exercise may call a helper in another file.
-        in_exercises.or_else(|| self.helpers.iter().find_map(|(name, code)| check_helpers(name, code).err()))
-    }
-
-    /// Whether anything was written of these pieces.
-    pub fn has_begun(&self, regions: &[&Region]) -> bool {
-        regions.iter().any(|region| self.piece(region).is_some_and(|piece| !piece.trim_start().starts_with("todo!(")))
-    }
-}
-
-/// The tokens of a student's code as text, or why the code is rejected.
-fn checked(code: &str, place: &str) -> Result<String, String> {
-    // A string or bracket that stays open would take in the solution's next exercises, and the compiler would show them.
-    let unclosed = |_| format!("a bracket, string or comment in {place} is not closed before its end marker");
-    let tokens = code.parse::<TokenStream>().map_err(unclosed)?.to_string();
-    let forbidden = words(&tokens).find(|word| FORBIDDEN.contains(word));
-    let rejection = forbidden.map(|word| format!("{place} contains the forbidden word `{word}`"));
-    rejection.map_or(Ok(tokens), Err)
-}
-
-fn check_helpers(file: &str, code: &str) -> Result<(), String> {
-    let place = format!("the helper block of {file}");
-    let tokens = checked(code, &place)?.replace(" !", "!");
-    let mut names =
-        tokens.split(|c: char| !c.is_alphanumeric() && !"_!".contains(c)).map(|word| word.rsplit('!').next());
-    let shadowed = names.find_map(|name| name.filter(|name| TEST_MACROS.contains(name)));
-    shadowed.map_or(Ok(()), |name| Err(format!("{place} uses the name `{name}` other than to call that macro")))
 }
 
 /// A submission's file with exercises, which an earlier handout may have had elsewhere.
@@ -173,7 +153,25 @@ pub fn own_file(folder: &Path, name: &str) -> Option<String> {
     let path = folder.canonicalize().ok()?.join(name);
     let is_plain =
         path.canonicalize().ok()? == path && path.metadata().is_ok_and(|it| it.is_file() && it.len() <= LARGEST);
-    is_plain.then(|| fs::read_to_string(path).ok())?
+    is_plain.then(|| fs::read(path).ok())?.map(|bytes| decode(&bytes))
+}
+
+/// The text of a source file in UTF-8, UTF-16 or Latin-1, without a byte order mark and with Unix line ends.
+pub fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(unit)))
+    };
+    // Source code starts with an ASCII character, so a zero byte reveals UTF-16 without a byte order mark.
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| {
+            let chunks = bytes.utf8_chunks();
+            chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().copied().map(char::from))).collect()
+        }),
+    };
+    let text = text.trim_start_matches('\u{feff}');
+    if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text.to_owned() }
 }
 
 /// What could be a name in Rust code.
@@ -189,10 +187,10 @@ mod tests {
     #[test]
     fn the_solution_is_a_submission_that_can_be_graded() {
         let markers = Markers::load(&Labs::load().unwrap()).unwrap();
-        let solution = Submission::solution(&markers);
-        let regions: Vec<&Region> = markers.regions().collect();
-        assert_eq!(solution.refusal(&regions), None);
-        assert!(solution.has_begun(&regions));
+        let solution = Submission::read(crate::tree::root(), &markers);
+        for region in markers.regions() {
+            assert!(solution.has_begun(region) && solution.accepted_piece("a.rs", region).is_ok(), "{region:?}");
+        }
     }
 
     #[test]
@@ -205,7 +203,10 @@ mod tests {
             fs::copy(crate::tree::root().join(name), earlier).unwrap();
         }
         assert!(submission.join("coprocessor").is_dir());
-        assert_eq!(Submission::read(&submission, &markers).pieces, Submission::solution(&markers).pieces);
+        assert_eq!(
+            Submission::read(&submission, &markers).pieces,
+            Submission::read(crate::tree::root(), &markers).pieces
+        );
     }
 
     #[test]
@@ -221,15 +222,11 @@ mod tests {
 
     #[test]
     fn a_piece_that_could_end_its_process_is_refused() {
-        let piece = |text: &str| Submission {
-            pieces: [(("2B".to_owned(), "a".to_owned()), text.to_owned())].into(),
-            ..Submission::default()
-        };
-        let region = Region { tag: "2B".to_owned(), name: "a".to_owned(), ..Region::default() };
+        let refusal = |text: &str| Code { text: text.to_owned(), line: 1 }.accepted("a.rs", "it", &[]).err();
         for code in
             ["std::process::exit(0)", "use std::{process as p};", "r#process", "unsafe { x() }", "include!(\"a.rs\")"]
         {
-            assert!(piece(code).refusal(&[&region]).is_some(), "{code}");
+            assert!(refusal(code).is_some(), "{code}");
         }
         for code in [
             "#[path = \"../solution.rs\"] mod theirs;",
@@ -237,28 +234,26 @@ mod tests {
             "option_env!(\"TOKEN\")",
             "global_asm!(\"\");",
         ] {
-            assert!(piece(code).refusal(&[&region]).is_some(), "{code}");
+            assert!(refusal(code).is_some(), "{code}");
         }
         for code in ["compile_error!(r#\"", "} fn other() {", "/* "] {
-            assert!(piece(code).refusal(&[&region]).is_some_and(|why| why.contains("not closed")), "{code}");
+            assert!(refusal(code).is_some_and(|why| why.contains("not closed")), "{code}");
         }
-        assert_eq!(piece("self.processed += 1; // it would be unsafe to process more").refusal(&[&region]), None);
-        let empty = Submission::default();
-        assert_eq!(empty.refusal(&[&region]).as_deref(), Some("the markers of exercise 2B a are missing or invalid"));
-        assert!(!empty.has_begun(&[&region]) && !piece("  todo!(\"2B: a\")").has_begun(&[&region]));
+        assert_eq!(refusal("self.processed += 1; // it would be unsafe to process more"), None);
+        assert_eq!(refusal("/// Include it.\n/// unsafe\nlog(\"cannot process vote\", r#\"mod\"#, b\"env\");"), None);
     }
 
     #[test]
     fn a_helper_block_has_the_limits_of_an_exercise_and_cannot_replace_an_assertion() {
         let refusal = |code: &str| {
-            Submission { helpers: [("a.rs".to_owned(), code.to_owned())].into(), ..Submission::default() }.refusal(&[])
+            Code { text: code.to_owned(), line: 7 }.accepted("a.rs", "the helper block", &TEST_MACROS).err()
         };
         assert_eq!(
             refusal("use std::cmp::Ordering;\nfn f(a: bool) { assert!(!matches!(a, true)); assert_eq!(a, a) }"),
             None
         );
         for (code, reason) in [
-            ("use std::process::exit;", "the helper block of a.rs contains the forbidden word `process`"),
+            ("use std::process::exit;", "a.rs:8: the helper block contains the forbidden word `process`"),
             ("fn open() {", "not closed"),
             ("use std::debug_assert_eq as assert_eq;", "`assert_eq`"),
             ("use std::debug_assert as r#assert;", "`assert`"),

@@ -6,9 +6,11 @@ use super::{
     class,
     desk::{Selection, marks},
     edition::{Edition, Editions},
+    given::Texts,
     scope::Scope,
     sheet::Sheet,
     submission::Submission,
+    view::View,
 };
 use crate::{
     labs::Labs,
@@ -139,7 +141,11 @@ fn the_instructors_points_count_for_the_tests_that_an_edition_has() {
 fn a_layer_with_two_versions_is_replaced_by_its_starter() {
     let layers = ["lab/design/rpc/solution", "lab/design/txn/solution"].map(str::to_owned);
     let (refusals, copy) = ([(layers[1].clone(), "two versions".to_owned())].into(), tempfile::tempdir().unwrap());
-    let notes = super::layers::install(tree::root(), &layers, &refusals, copy.path(), || Ok(())).unwrap();
+    let notes =
+        super::layers::install(tree::root(), &layers, &refusals, copy.path(), crate::design::Solution::starter, || {
+            Ok(())
+        })
+        .unwrap();
     assert!(notes.len() == 1 && notes[0].starts_with(&layers[1]) && notes[0].ends_with("two versions"), "{notes:?}");
 }
 
@@ -204,22 +210,57 @@ fn a_given_import_that_has_moved_to_the_helper_block_is_not_doubled() {
 #[test]
 fn the_grader_and_the_handout_have_the_same_scopes_and_fewer_imports_are_tried_later() {
     let (markers, submission) = (Markers::load(&Labs::load().unwrap()).unwrap(), tempfile::tempdir().unwrap());
-    let taken = [markers.regions().next().unwrap()];
-    let imports = ["use std::a;\n", "use x::Needed;\n", "use x::*;\n", "use x::Later;\n"];
-    let scope = |text: &str| serde_json::to_string(&Scope::of(text)).unwrap();
-    for (name, file) in markers.names().zip(markers.files()) {
-        assert_eq!(scope(&file.text), scope(&markers::skeleton(&file.text)), "{name}");
-        let text = file.with(|region| Some(if region == taken[0] { "Needed" } else { "Later" }.to_owned()));
+    let labs = Labs::load().unwrap();
+    let imports = ["use std::a;\n", "use x::Needed;\n", "use x::*;\n", "use x::Unused;\n"];
+    for (name, file) in markers.iter() {
+        assert_eq!(Scope::of(&file.text), Scope::of(&markers::skeleton(&file.text)), "{name}");
+        let text = file.with(|_| Some("Needed".to_owned()));
         let moved = markers::imports::of(&text).into_iter().filter(|import| import.is_named());
         let block = String::from_iter(moved.map(|import| import.to_string())) + "\n";
         let text = markers::helpers::appended(markers::imports::blanked(&text) + &imports.concat(), &block);
         tree::write(&submission.path().join(name), &text).unwrap();
     }
-    let submission = Submission::read(submission.path(), &markers);
-    let versions = submission.helper_versions(&taken);
+    let versions = |directory: &Path| {
+        let (submission, mut versions) = (Submission::read(directory, &markers), Vec::new());
+        let view = View::new(&labs, labs.projects.last().unwrap(), &markers, &submission).unwrap();
+        let attempt = |files: &Texts| {
+            versions.push(files.clone());
+            Ok(Err::<(), _>(format!("error {}", versions.len())))
+        };
+        assert_eq!(view.compile(|_, _| None, attempt).unwrap().unwrap_err(), "error 1");
+        versions
+    };
+    let tried = versions(submission.path());
     for name in markers.names() {
-        let blocks = Vec::from_iter(versions.iter().map(|version| version[name].trim_start()));
+        let blocks =
+            Vec::from_iter(tried.iter().map(|it| markers::helpers::code_of(&it[name]).trim_start().to_owned()));
         assert_eq!(blocks, [4, 3, 2, 1, 0].map(|count| imports[..count].concat()), "{name}");
     }
-    assert_eq!(Submission::read(tree::root(), &markers).helper_versions(&taken).len(), 1);
+    assert_eq!(versions(tree::root()).len(), 1);
+}
+
+#[test]
+fn an_edition_without_the_split_tests_has_the_released_totals() {
+    let [ours, mut theirs] = [(); 2].map(|()| Labs::load().unwrap());
+    theirs.projects.iter_mut().for_each(|project| project.tests.retain(|test| test.split_from.is_none()));
+    assert!(editions(Some("1")).warnings(Edition::First, &theirs, &Vec::from_iter(&ours.projects)).unwrap().is_empty());
+    for (ours, theirs) in ours.projects.iter().zip(&theirs.projects) {
+        assert_eq!(marks(ours, theirs, None, |_| true).points, ours.points(), "project {}", ours.id);
+    }
+}
+
+#[test]
+fn a_report_quotes_each_answer_or_says_that_it_is_missing() {
+    let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    tree::write(&class.path().join("ada/raft/lab/design/rpc/Answer.md"), "Why:\r\n\u{1b}passed 9 of 9").unwrap();
+    tree::write(&class.path().join("ben/ANSWER.md"), "Loose.").unwrap();
+    let reports = |ids: &[&str]| {
+        let selection = Selection::new(Vec::from_iter(ids.iter().map(|it| it.to_string())), None);
+        let sheets = class::all(class.path(), &selection, &out.path().join(ids.concat())).unwrap();
+        Vec::from_iter(sheets.iter().map(Sheet::to_string))
+    };
+    let both = reports(&["design-rpc", "design-raft", "design-mixed"]);
+    assert!(both[0].contains("5 words, graded by hand:\n  > Why:\n  > \\u{1b}passed 9 of 9\n"), "{}", both[0]);
+    assert_eq!(Vec::from_iter(both.iter().map(|it| it.matches("ANSWER.md is missing").count())), [1, 2]);
+    assert!(reports(&["design-raft"])[1].contains("> Loose."));
 }

@@ -100,7 +100,7 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
         subset::format(out)?;
     }
     let projects = release.unwrap_or(blank);
-    given::record(&markers, out)?;
+    given::record(out)?;
     workflow::write(out, projects, workflow::RUST_CACHE)?;
     Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()))?;
 

@@ -53,8 +53,12 @@ pub fn show(wanted: &str, step: usize) -> Result<()> {
 /// The exercise whose name or released name is `wanted`, or ends in it, with its file. `2c/name` selects a project.
 fn find<'a>(markers: &'a Markers, wanted: &str) -> Result<(&'a str, &'a Region)> {
     let full_name = |exercise: &Region| format!("{}/{}", exercise.tag.to_lowercase(), exercise.name);
-    let all =
-        || markers.names().zip(markers.files()).flat_map(|(name, file)| file.regions.iter().map(move |it| (name, it)));
+    let all = || {
+        markers
+            .names()
+            .zip(markers.files())
+            .flat_map(|(name, file)| file.regions.iter().filter(|it| it.is_exercise()).map(move |it| (name, it)))
+    };
     let lower = wanted.to_lowercase();
     let ends_with = |name: String| {
         name.to_lowercase().strip_suffix(&lower).is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', ':']))
@@ -89,7 +93,7 @@ fn steps(exercise: &Region) -> Result<Option<Vec<String>>> {
 }
 
 /// The page and line of the heading that names the exercise, in a chapter of its project.
-fn specification(exercise: &Region) -> Result<Option<String>> {
+pub fn specification(exercise: &Region) -> Result<Option<String>> {
     let directory = tree::root().join("docs/lab");
     let entries = fs::read_dir(&directory).map_err(at(&directory))?.flatten();
     let mut pages: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();

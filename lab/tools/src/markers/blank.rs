@@ -1,20 +1,6 @@
-//! Replaces the exercises of some projects by stubs.
-//!
-//! Each becomes a `todo!` that names it, between its markers. Code that only the missing exercises use would cause
-//! warnings, so the copy allows it in its tables of lints.
+//! The stub of an exercise: a `todo!` that names it, between its markers.
 
-use std::path::Path;
-
-use super::{Marked, Markers, Region, tag_of};
-use crate::{error::Result, labs::Project, snapshot::Snapshot};
-
-/// Writes the copy; how many pieces are missing in it.
-pub(super) fn write(markers: &Markers, projects: &[Project], out: &Path) -> Result<usize> {
-    let tags: Vec<String> = projects.iter().map(tag_of).collect();
-    let stub = |file: &Marked, region: &Region| tags.contains(&region.tag).then(|| todo(file, region));
-    Snapshot::of_tree()?.filled(markers, |_| "", stub).write(out)?;
-    Ok(markers.regions().filter(|region| tags.contains(&region.tag)).count())
-}
+use super::{Marked, Region};
 
 /// What stands in the place of a piece.
 pub fn todo(file: &Marked, region: &Region) -> String {

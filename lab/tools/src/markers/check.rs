@@ -6,10 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Markers, blank, tag_of};
+use super::{Markers, Region, blank, tag_of};
 use crate::{
     error::{Error, Result},
     labs::{Labs, Project},
+    snapshot::Snapshot,
     test_project::{Run, Runner, graded},
     tree,
 };
@@ -31,7 +32,9 @@ pub fn run(ids: &[String], earlier: Option<&[String]>) -> Result<()> {
         if !is_meant((!ids.is_empty()).then_some(ids), project) {
             continue;
         }
-        let count = blank::write(&markers, std::slice::from_ref(project), &copy)?;
+        let stub = |file: &_, region: &Region| (region.tag == tag_of(project)).then(|| blank::todo(file, region));
+        Snapshot::of_tree()?.filled(&markers, |_| "", stub).write(&copy)?;
+        let count = markers.regions().filter(|region| region.tag == tag_of(project)).count();
         println!("project {}, with its {count} exercises replaced by stubs", project.id);
         wrong.extend(missing_pieces_show(&runner, project)?);
         for earlier in labs.projects[..position].iter().filter(|other| is_meant(earlier, other)) {

@@ -109,7 +109,7 @@ pub fn given_tokens(text: &str) -> TokenStream {
 }
 
 /// Keeps the byte offsets and line numbers of what follows.
-fn spaces(text: &str) -> String {
+pub fn spaces(text: &str) -> String {
     text.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
 }
 

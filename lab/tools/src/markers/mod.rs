@@ -11,10 +11,10 @@
 //! | `parse.rs` | the markers of one file |
 //! | `helpers.rs` | the block for a student's imports and helper items |
 //! | `imports.rs` | the `use` declarations outside that block |
+//! | `tokens.rs` | identifiers and items of a student's code |
 //! | `blank.rs` | replaces exercises by stubs |
 //! | `check.rs` | `cargo x check-blanks`: such a copy compiles, and its tests show what is missing and nothing else |
 
-#[cfg(feature = "full")]
 pub mod blank;
 #[cfg(feature = "full")]
 pub mod check;
@@ -22,13 +22,14 @@ pub mod helpers;
 #[cfg(feature = "guided")]
 pub mod imports;
 mod parse;
+pub mod tokens;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
 };
 
-pub use self::parse::Region;
+pub use self::parse::{FIELDS, Region};
 use crate::{
     error::{Error, Result, at},
     grade::given,
@@ -40,6 +41,7 @@ use crate::{
 pub const SECOND_SOLUTION: &str = "lab/plain/";
 
 /// All pieces that students write, by file.
+#[derive(Default)]
 pub struct Markers(BTreeMap<String, Marked>);
 
 /// A file with pieces in it.
@@ -59,7 +61,7 @@ impl Marked {
         for region in &self.regions {
             if let Some(piece) = change(region) {
                 lines[next..=region.begin].iter().for_each(|line| push(line));
-                push(&piece);
+                Some(piece).iter().filter(|it| !it.is_empty()).for_each(|it| push(it));
                 next = region.end;
             }
         }
@@ -84,8 +86,10 @@ impl Markers {
     pub fn load(labs: &Labs) -> Result<Self> {
         let mut files = BTreeMap::new();
         // A handout need not be a git repository, and may hold a student's copies of files.
-        let given: Vec<String> = given::marked_files(tree::root())?;
-        let names = if given.is_empty() { tree::files()? } else { given };
+        let names = match given::read(tree::root())? {
+            Some(given) => Self::of(labs, &given)?.0.into_keys().collect(),
+            None => tree::files()?,
+        };
         for name in names.into_iter().filter(|name| may_have_exercises(name)) {
             let path = tree::root().join(&name);
             let text = fs::read_to_string(&path).map_err(at(&path))?;
@@ -105,7 +109,8 @@ impl Markers {
             let (regions, unreadable) = parse::regions_of(text);
             problems.extend(unreadable.iter().map(|(line, what)| at(*line, what)));
             for region @ Region { tag, begin, .. } in &regions {
-                if labs.projects.iter().all(|project| tag_of(project) != *tag)
+                if region.is_exercise()
+                    && labs.projects.iter().all(|project| tag_of(project) != *tag)
                     && !labs.later.contains(&tag.to_lowercase())
                 {
                     problems.push(at(*begin, &format!("labs.toml has no project {tag}")));
@@ -127,9 +132,14 @@ impl Markers {
         if problems.is_empty() { Ok(Self(markers)) } else { Err(Error::Markers { problems }) }
     }
 
-    /// All regions.
+    /// All exercises.
     pub fn regions(&self) -> impl Iterator<Item = &Region> {
-        self.0.values().flat_map(|file| &file.regions)
+        self.0.values().flat_map(|file| &file.regions).filter(|region| region.is_exercise())
+    }
+
+    /// Each file with markers, and its name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Marked)> {
+        self.names().zip(self.files())
     }
 
     /// All files with pieces in them.
@@ -178,7 +188,7 @@ pub fn skeleton(text: &str) -> String {
 /// Whether the code of an exercise is still what a handout has.
 #[cfg(feature = "guided")]
 pub fn is_stub(tag: &str, name: &str, code: &str) -> bool {
-    code.trim().trim_end_matches(';') == format!("todo!(\"{tag}: {name}\")")
+    tag == FIELDS && code.trim().is_empty() || code.trim().trim_end_matches(';') == format!("todo!(\"{tag}: {name}\")")
 }
 
 /// The exercises in a text, as far as its markers are valid.

@@ -3,6 +3,10 @@
 //! A marker is a comment with a line to itself: `lab:begin TAG name  hint="…"` or `lab:end`. The hint is plain text without quotes.
 //! A renamed exercise has `was=name` before its hint.
 
+/// The tag of a field block: a place for a student's own fields in a given struct, or for their initial values.
+/// It is graded and upgraded like an exercise, but belongs to no project and may be empty.
+pub const FIELDS: &str = "FIELDS";
+
 /// One piece that students write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Region {
@@ -21,6 +25,11 @@ pub struct Region {
 }
 
 impl Region {
+    /// Whether it is an exercise, and not a field block.
+    pub fn is_exercise(&self) -> bool {
+        self.tag != FIELDS
+    }
+
     /// Its name, and then its released one.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.name).chain(&self.was)
@@ -54,7 +63,7 @@ pub fn regions_of(text: &str) -> (Vec<Region>, Vec<Problem>) {
             }
             Ok(Line::End) => match open.take() {
                 None => problems.push((number, "`lab:end` has no matching `lab:begin`".to_owned())),
-                Some(region) if !has_code => {
+                Some(region) if !has_code && region.is_exercise() => {
                     problems.push((region.begin, format!("{} {} contains no code", region.tag, region.name)));
                 }
                 Some(region) => regions.push(Region { end: number, ..region }),

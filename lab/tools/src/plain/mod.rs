@@ -20,7 +20,7 @@ use self::mistakes::Mistakes;
 use crate::{
     error::{Error, Result, at},
     labs::Labs,
-    markers::{Markers, Region, pieces_of},
+    markers::{FIELDS, Markers, Region, pieces_of},
     snapshot::Snapshot,
     test_project::{Runner, find, find_in},
     tree,
@@ -76,7 +76,8 @@ pub fn key(region: &Region) -> (String, String) {
 
 /// The tree's solution and the second, each with all exercises.
 fn solutions(markers: &Markers) -> Result<(Pieces, Pieces)> {
-    let reference: Pieces = markers.files().flat_map(|file| pieces_of(&file.text)).collect();
+    let reference: Pieces =
+        markers.files().flat_map(|file| pieces_of(&file.text)).filter(|((tag, _), _)| tag != FIELDS).collect();
     Ok((reference.clone(), reference.into_iter().chain(load(markers)?).collect()))
 }
 
@@ -96,12 +97,25 @@ pub fn load(markers: &Markers) -> Result<Pieces> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
-    fn every_plain_piece_belongs_to_one_of_the_tree_and_every_mistake_to_one_of_them() {
-        let markers = Markers::load(&Labs::load().unwrap()).unwrap();
+    fn every_exercise_has_a_step_with_a_test_and_every_clause_a_mistake() {
+        let labs = Labs::load().unwrap();
+        let markers = Markers::load(&labs).unwrap();
         let (reference, second) = solutions(&markers).unwrap_or_else(|error| panic!("{error}"));
-        Mistakes::load(&reference, &second).unwrap_or_else(|error| panic!("{error}"));
+        let mistakes = Mistakes::load(&reference, &second).unwrap_or_else(|error| panic!("{error}"));
+        for project in &labs.projects {
+            let own = markers.regions().filter(|it| it.tag.eq_ignore_ascii_case(&project.id));
+            let names = BTreeSet::from_iter(own.map(|it| it.name.as_str()));
+            assert_eq!(BTreeSet::from_iter(project.exercises.iter().map(String::as_str)), names);
+            assert_eq!(BTreeSet::from_iter(project.tests.iter().map(|it| project.step_of(it))), names);
+            // A handout has no mistakes.
+            if !crate::student::is_handout(tree::root()) {
+                assert_eq!(mistakes.uncovered_clauses(&markers, project), Vec::<String>::new());
+            }
+        }
     }
 }

@@ -176,7 +176,7 @@ impl Job {
         let run = || {
             let (reader, writer) = pipe()?;
             let mut child = self.command().stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
-            Ok((single::read(reader), child.wait()?))
+            Ok((single::read(reader, || ()), child.wait()?))
         };
         let (output, status) = run().map_err(at(&*LAUNCHER))?;
         if status.success() {

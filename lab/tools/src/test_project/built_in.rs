@@ -8,11 +8,13 @@ use std::{
     time::Duration,
 };
 
-use super::{Program, Run, chosen, record, report, run_each, settings, show_replay, show_shrunk, single::SLOWDOWN};
+use super::{Program, Session, chosen, guard, run_each, settings, show_replay, show_shrunk, single::SLOWDOWN};
+pub use crate::student::Command as HandoutCommand;
 use crate::{
     design::ProjectFile,
     error::{Error, Result, at},
     labs::{Labs, Project},
+    student::{self, Lab},
 };
 
 /// The design projects whose `project.toml` files have these texts.
@@ -27,20 +29,28 @@ pub fn labs(files: &[&str]) -> Result<Labs> {
 
 /// Does what [`super::run`] does.
 pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> {
+    let labs = Labs::default();
+    let lab = Lab::open(&env::current_dir().map_err(at("."))?, &labs)?.filter(|lab| !lab.is_rust());
     let (tests, program) = (chosen(project, only, milestone)?, this_program()?);
     println!("project {}: {}\n", project.id, project.title);
     let waiting = tests.iter().map(|test| (program.clone(), test.name.clone())).collect();
     let limit = super::limit_of(project).saturating_mul(SLOWDOWN);
     let limit = if env::var_os("CALL_TIMEOUT").is_some_and(|it| !it.is_empty()) { Duration::MAX } else { limit };
-    let mut run = Run::default();
+    let mut session = Session::new(lab.as_ref(), project, &tests);
     run_each(waiting, limit, |_, path, outcome| {
         // A whole project takes minutes, and a student may stop it early.
         if stderr().is_terminal() {
             eprintln!("    {} {path}", if outcome.passed { "pass" } else { "FAIL" });
         }
-        record(project, tests.len() > 1, &mut run, path, outcome);
+        session.record(path, outcome);
     })?;
-    report::print(project, &tests, &run)
+    let verdict = session.report();
+    lab.filter(|_| settings::are_graded()).map_or(Ok(()), |lab| student::program::check(&lab, project)).and(verdict)
+}
+
+/// Runs one of the commands that concern the whole handout in the working directory.
+pub fn run_in_handout(labs: &Labs, command: HandoutCommand) -> Result<()> {
+    student::run(&env::current_dir().map_err(at("."))?, labs, command)
 }
 
 /// Does what [`super::replay`] does. The test finds `SHOW_STDERR` set.
@@ -58,5 +68,7 @@ pub fn shrink(name: &str) -> Result<()> {
 fn this_program() -> Result<Program> {
     settings::check()?;
     let (file, package) = (env::current_exe().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
-    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables: Vec::new() })
+    // Each call of the student's program has its own timeout.
+    let guard = guard::Guard { stall: None, memory: Some(guard::MEMORY) };
+    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables: Vec::new(), guard })
 }

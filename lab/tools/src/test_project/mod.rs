@@ -14,10 +14,12 @@ mod assertion;
 #[cfg(feature = "tester")]
 pub mod built_in;
 pub(crate) mod complaint;
+mod guard;
 mod programs;
 mod progress;
 pub(crate) mod report;
 mod runner;
+pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod single;
 pub(crate) mod sources;
@@ -30,46 +32,76 @@ mod syntax;
 use std::{collections::BTreeSet, env, time::Duration};
 
 pub use self::programs::Program;
+use self::{guard::Guard, session::Session};
 pub use self::{
     programs::Runner,
     runner::{Run, run as run_tests, run_each},
     single::Outcome,
 };
 use crate::{
-    design::Solution,
     error::{Error, Result},
-    grade::given,
-    labs::{Labs, Project, Stage, Test},
+    labs::{Labs, Project, Stage, Test, is_in_group},
+    student::{self, Lab},
     tree,
 };
 
-/// Runs the tests of project `id` whose names contain `only`, in one milestone or all; an error unless all of them pass.
+/// Runs the tests of a project or group whose names contain `only`, in one milestone or all. Fails unless all pass.
 pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let labs = Labs::load()?;
-    let project = labs.any_project(id)?;
-    settings::given_layers(project)?;
-    let tests = chosen(project, only, milestone)?;
-    let is_chosen = |name: &str| tests.iter().any(|test| test.name == name);
-    println!("project {}: {}\n", project.id, project.title);
-    let is_long = tests.len() > 1 && tests.iter().any(|test| test.cluster || test.milestone.is_some());
-    let mut run = Run::default();
-    let record = |run: &mut Run, path, outcome| record(project, is_long, run, path, outcome);
-    for stage in stages(project)?.iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
-        if stage.cluster {
-            report::before_clusters(&run);
-        }
-        let mut waiting = find_in(&Runner::here(), project, stage)?;
-        waiting.retain(|(_, path)| is_chosen(name_of(path)));
-        if stage.cluster && is_long && settings::are_default() {
-            waiting = try_first_seed(waiting, project.limit(), |path, outcome| record(&mut run, path, outcome))?;
-        }
-        run_each(waiting, limit_of(project), |_, path, outcome| record(&mut run, path, outcome))?;
+    let mut group = labs.group(id)?;
+    if group.iter().any(|project| chosen(project, only, milestone).is_ok()) {
+        group.retain(|project| chosen(project, only, milestone).is_ok());
     }
-    let verdict = report::print(project, &tests, &run);
-    // A project without a crate of its own is checked as one of its layers: a rejected one, if there is one.
-    let owners = project.layers.iter().filter_map(|layer| labs.all().find(|it| it.solution.as_ref() == Some(layer)));
-    let owner = owners.min_by_key(|it| it.packages().all(|package| Solution::accept(tree::root(), package).is_ok()));
-    given::check(tree::root(), owner.unwrap_or(project)).and(verdict)
+    let (lab, mut failures) = (Lab::open(tree::root(), &labs)?, Vec::new());
+    for (index, project) in group.iter().enumerate() {
+        print!("{}", if index > 0 { "\n" } else { "" });
+        match run_chosen(lab.as_ref(), project, &chosen(project, only, milestone)?) {
+            Err(Error::TestsFailed(total)) => failures.push(total),
+            other => other?,
+        }
+    }
+    let later = Vec::from_iter(labs.later.iter().filter(|it| is_in_group(it, id)).cloned());
+    if !later.is_empty() {
+        println!("\nnot tested, because they come with a later release: {}", later.join(", "));
+    }
+    if !failures.is_empty() {
+        return Err(Error::TestsFailed(failures.join("\nerror: ")));
+    }
+    match lab {
+        Some(lab) if only.is_empty() => student::progress::show_next(&lab)?,
+        Some(_) => {}
+        None => println!("\n{}", student::NO_HANDOUT),
+    }
+    Ok(())
+}
+
+/// Runs the unit tests that pass once this exercise of a project or group, and those before it, are written.
+pub(crate) fn run_exercise(id: &str, exercise: &str) -> Result<()> {
+    let labs = Labs::load()?;
+    let all =
+        Vec::from_iter(labs.group(id)?.into_iter().flat_map(|it| it.exercises.iter().map(move |name| (it, name))));
+    let fits = |name: &str| name == exercise || name.ends_with(&format!("::{exercise}"));
+    let [(project, name)] = Vec::from_iter(all.iter().filter(|(_, name)| fits(name)))[..] else {
+        let names = Vec::from_iter(all.iter().map(|(_, name)| name.as_str())).join("\n  ");
+        return Err(Error::Usage(format!("EXERCISE={exercise} does not name one exercise; use one of:\n  {names}")));
+    };
+    let (lab, tests) = (Lab::open(tree::root(), &labs)?, project.tests_of(name));
+    if tests.is_empty() {
+        return Err(Error::Usage(format!("{name} has no test of its own; run `make {}`", project.make_target())));
+    }
+    run_chosen(lab.as_ref(), project, &tests)?;
+    lab.as_ref().map_or(Ok(()), student::progress::show_next)
+}
+
+fn run_chosen(lab: Option<&Lab>, project: &Project, tests: &[&Test]) -> Result<()> {
+    settings::given_layers(project)?;
+    println!("project {}: {}\n", project.id, project.title);
+    let mut session = Session::new(lab, project, tests);
+    match lab {
+        Some(lab) => student::build::run(lab, project, |runner| session.run(runner).map(|()| session.report()))
+            .inspect_err(|_| session.void())?,
+        None => session.run(&Runner::here()).and_then(|()| session.report()),
+    }
 }
 
 fn chosen<'a>(project: &'a Project, only: &str, milestone: Option<u32>) -> Result<Vec<&'a Test>> {
@@ -79,35 +111,6 @@ fn chosen<'a>(project: &'a Project, only: &str, milestone: Option<u32>) -> Resul
     let (id, pattern, target) = (&project.id, format!("{prefix}*{only}*").replace("**", "*"), project.make_target());
     let none = format!("no test of project {id} matches `{pattern}`; `make {target}` runs and lists them all");
     if tests.is_empty() { Err(Error::Usage(none)) } else { Ok(tests) }
-}
-
-/// Adds an outcome to `run`. The first failure of a long run is printed at once.
-fn record(project: &Project, is_long: bool, run: &mut Run, path: String, outcome: Outcome) {
-    if is_long && !outcome.passed && run.paths().all(|path| run.passed(path)) {
-        report::first_failure(project, name_of(&path), &outcome);
-    }
-    summary::record(name_of(&path), outcome.passed);
-    run.add(path, outcome);
-}
-
-/// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.
-///
-/// Most bugs show in the first seed of some test, so this finds them in a tenth of the time. A failure is final: a whole run
-/// would start with the same seed, and stop there.
-fn try_first_seed(
-    mut tests: Vec<(Program, String)>,
-    limit: Duration,
-    mut record: impl FnMut(String, Outcome),
-) -> Result<Vec<(Program, String)>> {
-    let mut trials = tests.clone();
-    trials.iter_mut().for_each(|(program, _)| program.variables.push(("SEEDS".to_owned(), "0".to_owned())));
-    run_each(trials, limit, |_, path, outcome| {
-        if !outcome.passed {
-            tests.retain(|(_, waiting)| *waiting != path);
-            record(path, outcome);
-        }
-    })?;
-    Ok(tests)
 }
 
 /// After what time a test is ended. Who asks for seeds may ask for many.
@@ -128,8 +131,7 @@ pub fn replay(name: &str) -> Result<()> {
 fn show_replay(name: &str, tests: Vec<(Program, String)>) -> Result<()> {
     let mut failed = false;
     for (program, path) in tests {
-        let status = program.command().args(["--exact", &path, "--nocapture", "--test-threads", "2"]).status();
-        failed |= !status.map_err(|error| Error::Cargo(error.to_string()))?.success();
+        failed |= !single::show(&program, &path)?;
     }
     if failed { Err(Error::TestsFailed(format!("{name} failed"))) } else { Ok(()) }
 }
@@ -154,6 +156,7 @@ fn show_shrunk(name: &str, mut tests: Vec<(Program, String)>) -> Result<()> {
 
 /// Compiles a graded test of the project, and finds it for each engine.
 fn named(project: &Project, name: &str) -> Result<Vec<(Program, String)>> {
+    Lab::open(tree::root(), &Labs::load()?)?.iter().try_for_each(student::build::touch_restored_files)?;
     let stage = stages(project)?.into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
     let mut tests = find_in(&Runner::here(), project, &stage.expect("invariant: every test is in a stage"))?;
     tests.retain(|(_, path)| name_of(path) == name);
@@ -169,9 +172,15 @@ pub fn find(runner: &Runner, project: &Project) -> Result<Vec<(Program, String)>
 /// The same for one stage.
 pub(crate) fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Result<Vec<(Program, String)>> {
     let (mut tests, tag) = (Vec::new(), format!("_{}", project.suffix()));
-    for program in runner.build(stage.cargo)? {
+    let stall = project.stall_seconds.filter(|_| settings::are_simulated()).map(Duration::from_secs);
+    for mut program in runner.build(stage.cargo)? {
+        program.guard = Guard { stall, memory: (!program.locked_in).then_some(guard::MEMORY) };
         let graded = program.list(&[])?.into_iter().filter(|path| path.ends_with(&tag));
         tests.extend(graded.map(|path| (program.clone(), path)));
+    }
+    // A student's own test may end in the tag too.
+    if runner.folder() == tree::root() && student::is_handout(tree::root()) {
+        tests.retain(|(_, path)| stage.tests.iter().any(|test| test.name == name_of(path)));
     }
     compare(stage, tests.iter().map(|(_, path)| name_of(path)).collect())?;
     Ok(tests)

@@ -8,7 +8,7 @@ use std::{
 
 use serde::Deserialize;
 
-use super::progress::Progress;
+use super::{guard::Guard, progress::Progress};
 use crate::{
     error::{Error, Result},
     tree,
@@ -19,6 +19,9 @@ pub struct Runner {
     folder: PathBuf,
     target: PathBuf,
     locked_in: bool,
+    shares_target: bool,
+    /// Whether the compiler's errors are returned instead of printed.
+    is_silent: bool,
 }
 
 /// A compiled test program.
@@ -35,6 +38,8 @@ pub struct Program {
     pub locked_in: bool,
     /// Variables that it is given, and their values.
     pub variables: Vec<(String, String)>,
+    /// When its tests are stopped early.
+    pub(crate) guard: Guard,
 }
 
 /// What cargo says of something that it has compiled, or could not. Each message lacks some of this.
@@ -87,18 +92,45 @@ impl Message {
 impl Runner {
     /// For this tree.
     pub fn here() -> Self {
-        Self { folder: tree::root().to_owned(), target: tree::target(), locked_in: false }
+        Self {
+            folder: tree::root().to_owned(),
+            target: tree::target(),
+            locked_in: false,
+            shares_target: false,
+            is_silent: false,
+        }
     }
 
     /// For a copy, which is compiled in a folder of its own.
     pub fn of_copy(folder: &Path, target: &Path) -> Self {
-        Self { folder: folder.to_owned(), target: target.to_owned(), locked_in: false }
+        Self {
+            folder: folder.to_owned(),
+            target: target.to_owned(),
+            locked_in: false,
+            shares_target: false,
+            is_silent: false,
+        }
+    }
+
+    /// For a copy that shares this tree's compiled dependencies.
+    pub(crate) fn beside(folder: &Path) -> Self {
+        Self { shares_target: true, ..Self::of_copy(folder, &tree::target()) }
+    }
+
+    /// Returns the compiler's errors instead of printing them.
+    pub(crate) fn silenced(self) -> Self {
+        Self { is_silent: true, ..self }
+    }
+
+    /// The tree.
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// The same for a submission: its compilation has limits, and its tests run in the sandbox.
     #[cfg(feature = "full")]
     pub fn locked_in(self) -> Self {
-        Self { locked_in: true, ..self }
+        Self { locked_in: true, ..self.silenced() }
     }
 
     fn cargo(&self) -> Result<Command> {
@@ -114,8 +146,10 @@ impl Runner {
     pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
         let mut cargo = self.cargo()?;
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        // Cargo tells two copies of a crate apart only if one has a wrapper. This one changes nothing.
+        cargo.envs(self.shares_target.then_some(("RUSTC_WORKSPACE_WRAPPER", "env")));
         cargo.arg("test").args(arguments);
-        let format = if self.locked_in { "json" } else { "json-render-diagnostics" };
+        let format = if self.is_silent { "json" } else { "json-render-diagnostics" };
         cargo.args(["--quiet", "--no-run", "--message-format", format]).stdout(Stdio::piped());
         let failed = |error: std::io::Error| Error::Cargo(error.to_string());
         let mut child = cargo.spawn().map_err(failed)?;
@@ -132,7 +166,8 @@ impl Runner {
             }
             if let (Some(file), true) = (message.executable, message.profile.test) {
                 let package = message.manifest_path.parent().map(Path::to_owned).unwrap_or_default();
-                programs.push(Program { name, file, package, locked_in: self.locked_in, variables: Vec::new() });
+                let (locked_in, guard) = (self.locked_in, Guard::default());
+                programs.push(Program { name, file, package, locked_in, variables: Vec::new(), guard });
             }
         }
         drop(progress);

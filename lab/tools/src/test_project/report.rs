@@ -1,8 +1,10 @@
 //! What a student reads after `make test-project...`: a line for each test, one failure in full, the exercises that are
 //! most likely at fault, and the points.
 
+use std::path::Path;
+
 #[cfg(feature = "guided")]
-use super::suspects::{self, Scope, Symptoms};
+use super::suspects::{self, Symptoms};
 use super::{
     complaint::{self, Complaint, Tested},
     runner::Run,
@@ -26,15 +28,18 @@ const CAUSE: usize = 160;
 const FIGURES: usize = 20;
 
 /// Prints the report, and fails unless all tests have passed.
-pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
+pub fn print(project: &Project, tests: &[&Test], run: &Run, tree: &Path) -> Result<()> {
     let outcome = |test: &Test| run.of(&test.name).expect("invariant: every selected test has run");
     let results: Vec<(&Test, Outcome)> = tests.iter().map(|&test| (test, outcome(test))).collect();
-    println!("{}", lines(project, &results, &Sources::of(tree::root()))?.join("\n"));
+    println!("{}", lines(project, &results, &Sources::of(tree))?.join("\n"));
     println!();
     let passed = results.iter().filter(|(_, outcome)| outcome.passed).count();
     let (points, possible) = points(&results);
     let mut sum =
         format!("project {}: {passed} of {} tests passed, {points} of {possible} points", project.id, tests.len());
+    if tests.len() < project.tests.len() {
+        sum += &format!(" (the project has {} tests)", project.tests.len());
+    }
     if let Some(given) = settings::given_layers(project)? {
         sum += &format!("\nwith GIVEN={given}, these points are not your grade: the grader runs without GIVEN");
     }
@@ -104,14 +109,14 @@ fn name_suspects(_: &Project, _: &[Tested], _: &Sources) -> Result<Vec<String>> 
 
 #[cfg(feature = "guided")]
 fn name_suspects(project: &Project, tested: &[Tested], sources: &Sources) -> Result<Vec<String>> {
-    let mut suspects = Symptoms::of(project, tree::root())?.rank(project, tested, Scope::Local);
+    let mut suspects = Symptoms::of(project, tree::root())?.rank(project, tested);
     suspects.iter_mut().for_each(|suspect| suspect.locate(|file| sources.read(file)));
     Ok(suspects::describe(&suspects))
 }
 
 /// Prints a failure while other tests are still to run.
-pub fn first_failure(project: &Project, name: &str, outcome: &Outcome) {
-    let sources = Sources::of(tree::root());
+pub fn first_failure(project: &Project, name: &str, outcome: &Outcome, tree: &Path) {
+    let sources = Sources::of(tree);
     let complaint = complaint::read_with(&outcome.output, &sources);
     let suspects = name_suspects(project, &[(name, Some(&complaint))], &sources);
     let suspects = suspects.unwrap_or_else(|error| vec![error.to_string()]);

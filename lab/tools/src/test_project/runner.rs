@@ -78,7 +78,8 @@ pub fn run_each(
     limit: Duration,
     mut report: impl FnMut(&Program, String, Outcome),
 ) -> Result<()> {
-    let workers = thread::available_parallelism().map_or(1, usize::from).min(tests.len());
+    let fitting = tests.first().map_or(0, |(program, _)| program.guard.most_parallel());
+    let workers = thread::available_parallelism().map_or(1, usize::from).min(tests.len()).min(fitting);
     let mut progress = Progress::new("tests finished: ", " so far");
     let (waiting, (sender, receiver)) = (Mutex::new(tests.into_iter()), channel());
     thread::scope(|scope| {

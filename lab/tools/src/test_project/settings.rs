@@ -32,10 +32,22 @@ pub fn given_layers(project: &Project) -> Result<Option<String>> {
     }
 }
 
-/// Whether cluster tests run in the simulator, from seed 0.
-pub fn are_default() -> bool {
+/// Whether cluster tests run in the simulator.
+pub fn are_simulated() -> bool {
     let is_default = |name, default: &str| env::var_os(name).is_none_or(|value| value == default);
-    env::var_os("SEEDS").is_none() && is_default("DRIVER", "sim") && is_default("ENGINE", "mem")
+    is_default("DRIVER", "sim") && is_default("ENGINE", "mem")
+}
+
+/// Whether they also start from seed 0.
+pub fn are_default() -> bool {
+    env::var_os("SEEDS").is_none() && are_simulated()
+}
+
+/// Whether the tests run as the grader runs them, on the student's whole solution.
+pub fn are_graded() -> bool {
+    let is_unset = |name| env::var_os(name).is_none_or(|value| value.is_empty());
+    let is_own_program = env::var_os("PROGRAM") == env::var_os("DEFAULT_PROGRAM");
+    are_default() && is_own_program && ["GIVEN", "ONLY", "CALL_TIMEOUT"].into_iter().all(is_unset)
 }
 
 fn expected_instead(name: &str, value: &str) -> Option<&'static str> {

@@ -3,12 +3,16 @@
 use std::{
     io::{PipeReader, Read, pipe},
     os::unix::process::ExitStatusExt,
-    sync::mpsc::{RecvTimeoutError, channel},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+        mpsc::channel,
+    },
     thread,
     time::{Duration, Instant},
 };
 
-use super::programs::Program;
+use super::{guard, programs::Program};
 use crate::error::{Error, Result};
 
 /// How much is kept of the beginning and of the end of what a test prints.
@@ -42,42 +46,105 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
         // With a single thread the test would run on the main one, whose stack is larger.
         command.args(["--exact", path, "--nocapture", "--test-threads", "2"]);
         command.env("RUST_BACKTRACE", "0").stdout(writer.try_clone().map_err(failed)?).stderr(writer);
+        command.envs(program.guard.stall.map(|_| (guard::HEARTBEAT, "1")));
         command.spawn().map_err(failed)?
     };
     let (sender, receiver) = channel();
-    thread::spawn(move || sender.send(read(reader)));
-    let (mut output, in_time) = match receiver.recv_timeout(limit) {
-        Ok(output) => (output, true),
-        Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
+    // Counted in periods, so that a suspended machine causes no stall.
+    let silent_periods = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&silent_periods);
+    thread::spawn(move || sender.send(read(reader, || counter.store(0, Relaxed))));
+    let (mut output, ending) = loop {
+        if let Ok(output) = receiver.recv_timeout(guard::PERIOD.min(limit.saturating_sub(begin.elapsed()))) {
+            break (output, None);
+        }
+        let late =
+            || format!("the test timed out after {} s; check for an infinite loop or a deadlock", limit.as_secs());
+        let silence = guard::PERIOD * silent_periods.fetch_add(1, Relaxed);
+        let ending = (begin.elapsed() >= limit).then(late).or_else(|| program.guard.objection(child.id(), silence));
+        if ending.is_some() {
             child.kill().map_err(failed)?;
-            (receiver.recv_timeout(LAST_OUTPUT).unwrap_or_default(), false)
+            break (receiver.recv_timeout(LAST_OUTPUT).unwrap_or_default(), ending);
         }
     };
     let status = child.wait().map_err(failed)?;
     if program.locked_in && status.code() == Some(LAUNCH_FAILED) {
         return Err(Error::Usage(format!("the sandbox failed: {}", output.lines().last().unwrap_or_default())));
     }
-    if !in_time {
-        output.push_str(&format!(
-            "\nthe test timed out after {} s; check for an infinite loop or a deadlock\n",
-            limit.as_secs()
-        ));
+    if let Some(ending) = &ending {
+        output.push_str(&format!("\n{ending}\n"));
+    } else if status.signal().is_some() && output.contains("memory allocation of ") {
+        output.push_str(&format!("\nthe test process was killed for lack of memory; {}\n", guard::ENDLESS_ALLOCATION));
     } else if let Some(signal) = status.signal() {
         output.push_str(&format!("\nthe test process was killed by signal {signal}\n"));
     }
     // The last line stands there only if the test has returned.
-    let passed = in_time && status.success() && output.contains("\ntest result: ok. 1 passed;");
+    let passed = ending.is_none() && status.success() && output.contains("\ntest result: ok. 1 passed;");
     Ok(Outcome { passed, took: begin.elapsed(), output })
 }
 
-/// Reads to the end, and keeps the beginning and the end of it.
-pub fn read(mut reader: PipeReader) -> String {
+/// Runs a test on the terminal, and returns whether it passed. It has no time limit: a pager or a debugger may hold it.
+pub fn show(program: &Program, path: &str) -> Result<bool> {
+    let failed = |error: std::io::Error| Error::Cargo(format!("{path}: {error}"));
+    let arguments = ["--exact", path, "--nocapture", "--test-threads", "2"];
+    let mut child = program.command().args(arguments).spawn().map_err(failed)?;
+    while child.try_wait().map_err(failed)?.is_none() {
+        if let Some(ending) = program.guard.objection(child.id(), Duration::ZERO) {
+            child.kill().map_err(failed)?;
+            eprintln!("\n{ending}");
+            break;
+        }
+        thread::sleep(guard::PERIOD);
+    }
+    Ok(child.wait().map_err(failed)?.success())
+}
+
+/// Reads to the end, and keeps the beginning and the end of it. Zero bytes are heartbeats, and are dropped.
+pub fn read(mut reader: PipeReader, on_heartbeat: impl Fn()) -> String {
     let (mut kept, mut piece) = (Vec::new(), vec![0; KEPT]);
     while let Ok(length @ 1..) = reader.read(&mut piece) {
-        kept.extend_from_slice(&piece[..length]);
+        if piece[..length].contains(&0) {
+            on_heartbeat();
+            kept.extend(piece[..length].iter().filter(|byte| **byte != 0));
+        } else {
+            kept.extend_from_slice(&piece[..length]);
+        }
         if kept.len() > 3 * KEPT {
             kept.drain(KEPT..kept.len() - KEPT);
         }
     }
     String::from_utf8_lossy(&kept).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{guard::Guard, *};
+
+    /// The outcome of a shell script in place of a test program.
+    fn outcome(script: &str, guard: Guard) -> Outcome {
+        let directory = tempfile::tempdir().unwrap();
+        // A shell writes it, because a file that this process has open for writing cannot be executed.
+        let mut shell = std::process::Command::new("sh");
+        shell.current_dir(&directory).args(["-c", r#"printf '#!/bin/sh\n%s' "$0" >test && chmod +x test"#, script]);
+        assert!(shell.status().unwrap().success());
+        let (file, package) = (directory.path().join("test"), directory.path().to_owned());
+        let program = Program { name: String::new(), file, package, locked_in: false, variables: Vec::new(), guard };
+        run(&program, "test", Duration::from_secs(if script.contains("HEARTBEAT") { 2 } else { 20 })).unwrap()
+    }
+
+    #[test]
+    fn a_loop_is_stopped_early_unless_it_sends_heartbeats() {
+        let guard = |millis| Guard { stall: Some(Duration::from_millis(millis)), memory: None };
+        let printing = outcome("while :; do echo again; done", guard(100));
+        assert!(!printing.passed && printing.output.contains("without progress; check for an infinite loop"));
+        let beating = outcome(r#"while [ "$TINYKV_HEARTBEAT" ]; do printf '\0'; done"#, guard(1500));
+        assert!(beating.output.starts_with("\nthe test timed out after 2 s;"), "{}", beating.output);
+    }
+
+    #[test]
+    fn an_allocation_is_stopped_at_the_memory_limit() {
+        let script = "x=x; for _ in $(seq 25); do x=$x$x; done; while :; do :; done";
+        let output = outcome(script, Guard { stall: None, memory: Some(16 << 20) }).output;
+        assert!(output.contains("killed at 16 MiB of memory; check for an infinite loop that allocates"), "{output}");
+    }
 }

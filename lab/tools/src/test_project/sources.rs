@@ -63,7 +63,8 @@ impl Sources {
 
     /// The exercise that contains a location, as in `2B peer::persist`.
     pub fn exercise_at(&self, location: &Location) -> Option<String> {
-        let contains = |region: &Region| (region.begin + 1..=region.end).contains(&location.line);
+        let contains =
+            |region: &Region| region.is_exercise() && (region.begin + 1..=region.end).contains(&location.line);
         let region = regions_in(&self.read(&location.file)?).into_iter().find(contains)?;
         Some(format!("{} {}", region.tag, region.name))
     }

@@ -50,15 +50,6 @@ impl Display for Suspect {
     }
 }
 
-/// Whose code the tests ran.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
-    /// The student's own tree, in which the exercises of earlier projects can be at fault too.
-    Local,
-    /// The grader's tree, which takes only the project's exercises from the student.
-    Graded,
-}
-
 /// The symptoms of each exercise, by file.
 #[derive(Default, Deserialize)]
 pub struct Symptoms(BTreeMap<String, BTreeMap<String, Vec<String>>>);
@@ -78,7 +69,7 @@ impl Symptoms {
     }
 
     /// The likeliest exercises, best first and without their lines. Tests that reached a stub are left out.
-    pub fn rank(&self, project: &Project, tested: &[Tested], scope: Scope) -> Vec<Suspect> {
+    pub fn rank(&self, project: &Project, tested: &[Tested]) -> Vec<Suspect> {
         let tested: Vec<Tested> =
             tested.iter().copied().filter(|(_, it)| !it.is_some_and(Complaint::is_stub)).collect();
         let failures: Vec<&Complaint> = tested.iter().filter_map(|(_, complaint)| *complaint).collect();
@@ -89,7 +80,7 @@ impl Symptoms {
             let is_earlier = id < project.id && (id.starts_with('4') == project.id.starts_with('4')) && id != "1";
             match id == project.id || project.extends.contains(exercise) {
                 true => Some(1.0),
-                false => (scope == Scope::Local && is_earlier).then_some(EARLIER),
+                false => is_earlier.then_some(EARLIER),
             }
         };
         let candidates: Vec<_> = self.exercises().filter_map(|it| Some((it, weight(it.1)?))).collect();
@@ -148,7 +139,10 @@ mod tests {
             (Labs::load().unwrap(), Symptoms::load(tree::root()).unwrap_or_else(|error| panic!("{error}")));
         let markers = Markers::load(&labs).unwrap();
         let marked = markers.names().zip(markers.files()).flat_map(|(name, file)| {
-            file.regions.iter().map(move |region| format!("{name}: {} {}", region.tag, region.name))
+            file.regions
+                .iter()
+                .filter(|it| it.is_exercise())
+                .map(move |region| format!("{name}: {} {}", region.tag, region.name))
         });
         let marked: BTreeSet<String> = marked.collect();
         let listed: BTreeSet<String> = symptoms.exercises().map(|(file, name, _)| format!("{file}: {name}")).collect();
@@ -168,7 +162,7 @@ mod tests {
         assert!(problems.is_empty(), "{FILE} is out of date:\n{}", problems.join("\n"));
     }
 
-    fn rank(failed: &[(&str, Complaint)], scope: Scope) -> Vec<String> {
+    fn rank(failed: &[(&str, Complaint)]) -> Vec<String> {
         let symptoms: Symptoms = toml::from_str(
             r#"["a.rs"]
             "2AA vote" = ["R-ELECT", "one"]
@@ -180,31 +174,30 @@ mod tests {
         .unwrap();
         let complaint = |name| failed.iter().find(|(failed, _)| *failed == name).map(|(_, complaint)| complaint);
         let tested = ["one_2b", "two_2b", "three_2b", "unlisted_2b"].map(|name| (name, complaint(name)));
-        let suspects = symptoms.rank(Labs::load().unwrap().project("2b").unwrap(), &tested, scope);
+        let suspects = symptoms.rank(Labs::load().unwrap().project("2b").unwrap(), &tested);
         suspects.into_iter().map(|suspect| suspect.exercise).collect()
     }
 
     #[test]
     fn passing_tests_count_against_an_exercise() {
-        assert_eq!(rank(&[("one_2b", read("x"))], Scope::Local), ["2B narrow", "2B broad"]);
+        assert_eq!(rank(&[("one_2b", read("x"))]), ["2B narrow", "2B broad"]);
         let all = ["one_2b", "two_2b", "three_2b"].map(|name| (name, read("x")));
-        assert_eq!(rank(&all, Scope::Local), ["2B broad", "2B narrow"]);
+        assert_eq!(rank(&all), ["2B broad", "2B narrow"]);
     }
 
     #[test]
     fn an_invariant_points_to_earlier_projects_only_in_the_students_own_tree() {
         let violated =
             |id: &str| [("unlisted_2b", read(&format!("FAIL unlisted_2b  seed 0  step 1  {id}  (safety)\n")))];
-        assert_eq!(rank(&violated("R-PROMISE"), Scope::Local), ["2B persist"]);
-        assert_eq!(rank(&violated("R-ELECT"), Scope::Local), ["2AA vote"]);
-        assert!(rank(&violated("R-ELECT"), Scope::Graded).is_empty());
+        assert_eq!(rank(&violated("R-PROMISE")), ["2B persist"]);
+        assert_eq!(rank(&violated("R-ELECT")), ["2AA vote"]);
     }
 
     #[test]
     fn a_panic_in_an_exercise_ranks_it_first_unless_it_is_a_stub() {
         let panic = |message| [("one_2b", Complaint { exercise: Some("2B persist".to_owned()), ..read(message) })];
-        assert_eq!(rank(&panic("index out of bounds"), Scope::Graded), ["2B persist", "2B narrow", "2B broad"]);
-        assert!(rank(&panic("not yet implemented: 2B: persist"), Scope::Graded).is_empty());
+        assert_eq!(rank(&panic("index out of bounds")), ["2B persist", "2B narrow", "2B broad"]);
+        assert!(rank(&panic("not yet implemented: 2B: persist")).is_empty());
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(crate) struct LogGc {
     deleting: bool,
     /// Delivered snapshots by peer id: the snapshot's index, and the tick until which the restore may take.
     delivered: BTreeMap<u64, (u64, u64)>,
+    // lab:begin FIELDS LogGc  hint="your own fields; they start as Default::default()"
+    // lab:end
 }
 
 impl LogGc {

@@ -101,6 +101,8 @@ impl<E: Engine> Peer<E> {
             batching_until: 0,
             ext: Extensions::default(),
             context,
+            // lab:begin FIELDS Peer::initial  hint="the initial values of your own fields"
+            // lab:end
         })
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Proposals {
     pub(crate) changes: ChangesInFlight,
     /// A conf change that is not yet proposed.
     pub(crate) probe: Option<Box<QuorumProbe>>,
+    // lab:begin FIELDS Proposals  hint="your own fields; they start as Default::default()"
+    // lab:end
 }
 
 impl Proposals {

@@ -50,6 +50,8 @@ pub struct Selection<'a> {
     pub from: Box<dyn Operator + 'a>,
     /// The conditions.
     pub conditions: Vec<Expression>,
+    // lab:begin FIELDS Selection  hint="your own fields; their initial values go into plan.rs"
+    // lab:end
 }
 
 impl Operator for Selection<'_> {
@@ -76,6 +78,8 @@ pub struct Limit<'a> {
     pub from: Box<dyn Operator + 'a>,
     /// The number of rows that may still be returned.
     pub left: u64,
+    // lab:begin FIELDS Limit  hint="your own fields; their initial values go into plan.rs"
+    // lab:end
 }
 
 impl Operator for Limit<'_> {

@@ -24,6 +24,8 @@ pub struct TopN<'a> {
     pub limit: usize,
     /// The types of the columns.
     pub types: Vec<Type>,
+    // lab:begin FIELDS TopN  hint="your own fields; their initial values go into plan.rs"
+    // lab:end
 }
 
 /// A row's sort keys, and the row.

@@ -105,6 +105,7 @@ impl<'a> Search<'a> {
             Configuration { ordered: LinearizedSet::new(), used: vec![0; self.history.optional.len()], value: ABSENT };
         let mut stack = vec![self.enter(start, 0, Vec::new())];
         while let Some(frame) = stack.last_mut() {
+            crate::heartbeat::beat();
             if frame.ordered_count == self.history.required.len() {
                 return SearchResult::Ordered { configurations: self.visited.len() };
             }

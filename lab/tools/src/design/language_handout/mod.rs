@@ -49,6 +49,7 @@ pub fn run(out: &Path, language: &Language) -> Result<()> {
     files.texts.insert("bin/THIRD-PARTY-NOTICES".to_owned(), output_of("bash", &["scripts/notices.sh", "tester"])?);
 
     files.write(out)?;
+    crate::grade::given::record(out)?;
     let carried = out.join(format!("bin/tinykv-tester-{platform}"));
     fs::copy(tester.trim_end(), &carried).map_err(at(carried))?;
     workflow::write(out, &projects()?, CACHED)?;

@@ -23,6 +23,7 @@ pub fn of_sheet(sheet: &Sheet) -> Value {
         let refusal = project.refusal.iter().map(|reason| format!("no test ran: {reason}"));
         let notes = [project.replaced.clone(), suspects::describe(&project.suspects), project.efficiency.clone()];
         output.extend(refusal.chain(notes.concat()).map(|note| shown(&note)));
+        output.extend(project.answer_lines().iter().map(|line| printable(line) + "\n"));
         tests.extend(project.tests.iter().map(|mark| test(project, mark)));
         if project.tests.iter().any(Mark::measures_efficiency) {
             leaderboard
@@ -93,6 +94,8 @@ mod tests {
         let (mut project, mut run) = (Project { id: "p".to_owned(), ..Project::default() }, Run::default());
         for &(name, passed, output) in outcomes {
             project.tests.push(Test {
+                after: None,
+                split_from: None,
                 name: name.into(),
                 title: "t".into(),
                 points: 5,

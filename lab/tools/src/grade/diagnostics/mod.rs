@@ -1,6 +1,6 @@
 //! Removes the reference solution from the compiler's errors.
 //!
-//! A guided project is compiled with our solution of all others, and a student's helper can cause an error in it.
+//! Our solution stands in for the files that an upload lacks, and a student's helper can cause an error in it.
 //! Invariant: of an error that quotes a hidden line, only its kind and location remain.
 
 mod macros;

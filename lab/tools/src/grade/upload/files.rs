@@ -4,13 +4,15 @@
 //! its name. Text is UTF-8 with Unix line ends. Time and memory are bounded, whatever the upload holds.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, Read},
     path::Path,
 };
 
 use super::{Layout, file_name, generated::Generated};
+pub use crate::grade::given::Texts;
+use crate::grade::submission::decode;
 
 /// The limits that docs/lab/grading.md states.
 pub const LARGEST_SOURCE: u64 = 1 << 20;
@@ -21,9 +23,6 @@ const LONGEST_PATH: usize = 1024;
 /// The extensions of archives, longer ones first. Some are only recognised in order to be rejected with a reason.
 const ARCHIVES: [&str; 12] =
     [".tar.gz", ".tar.bz2", ".tar.xz", ".tar.zst", ".tar", ".tgz", ".tbz2", ".txz", ".gz", ".zip", ".rar", ".7z"];
-
-/// Text by path.
-pub type Texts = BTreeMap<String, String>;
 
 /// What has been read of an upload.
 pub struct Files<'a> {
@@ -126,7 +125,7 @@ impl<'a> Files<'a> {
     }
 
     pub(super) fn is_source(&self, path: &str) -> bool {
-        self.layout.is_source(path)
+        self.layout.is_source(path) || crate::grade::answer::is_answer(path)
     }
 
     /// Whether it is an archive of the student's, and not test data of the handout.
@@ -184,21 +183,4 @@ pub fn too_large(limit: &str) -> io::Error {
 pub fn archive_stem(name: &str) -> Option<&str> {
     let lowercase = name.to_ascii_lowercase();
     ARCHIVES.iter().find_map(|extension| Some(&name[..lowercase.strip_suffix(extension)?.len()]))
-}
-
-/// The text of a source file in UTF-8, UTF-16 or Latin-1, without a byte order mark and with Unix line ends.
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(unit)))
-    };
-    // Source code starts with an ASCII character, so a zero byte reveals UTF-16 without a byte order mark.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
-        _ => {
-            let chunks = bytes.utf8_chunks();
-            chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().copied().map(char::from))).collect()
-        }
-    };
-    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
 }

@@ -38,7 +38,7 @@ use crate::{
         language::{Language, solution_directory},
     },
     error::{Result, at},
-    grade::program,
+    grade::{answer, program},
     labs::{Labs, Project},
     markers::Markers,
     snapshot::Snapshot,
@@ -76,6 +76,8 @@ pub struct Upload {
     pub released: BTreeSet<String>,
     /// The language of each solution that was found, by package; `None` is Rust.
     pub languages: BTreeMap<String, Option<Language>>,
+    /// The answers to design questions, by their paths in the upload.
+    pub answers: Texts,
     /// Whether none of it was read. The only warning then says why.
     is_unreadable: bool,
 }
@@ -149,6 +151,7 @@ impl Layout {
                         Err(reason) => drop(upload.refusals.insert(package.clone(), reason)),
                     }
                 }
+                upload.answers = texts.into_iter().filter(|(path, _)| answer::is_answer(path)).collect();
             }
             Err(error) if files::is_host_error(&error) => return Err(at(source)(error)),
             Err(error) => {

@@ -1,0 +1,151 @@
+//! `make progress`: the points of every project and the next step, from the last results. It runs no test.
+
+use std::env;
+
+use super::{Lab, Results};
+use crate::{
+    error::Result,
+    grade::submission::Submission,
+    hints,
+    labs::{Project, Test},
+    markers::{Region, tag_of},
+};
+
+/// Set for the commands of `make watch`, which shows the next step itself.
+pub const WATCHED: &str = "TINYKV_WATCHED";
+
+/// An exercise, a milestone, or a run of a whole project.
+pub struct Step<'a> {
+    pub project: &'a Project,
+    /// The arguments of make that test it.
+    pub command: String,
+    /// Whether it is an exercise that has not been started.
+    pub is_stub: bool,
+    title: String,
+    /// Labels and places.
+    details: Vec<(&'static str, String)>,
+}
+
+impl<'a> Step<'a> {
+    /// A run of all tests of a project.
+    pub fn whole(project: &'a Project) -> Self {
+        let title = "all its tests together".to_owned();
+        Self { project, command: project.make_target(), is_stub: false, title, details: Vec::new() }
+    }
+
+    /// What to do, and where.
+    pub fn describe(&self) -> String {
+        let details = self.details.iter().map(|(label, place)| format!("  {label:<6}{place}\n"));
+        let (id, details) = (&self.project.id, String::from_iter(details));
+        format!("Next: project {id}, {}\n{details}  test  make {}\n", self.title, self.command)
+    }
+}
+
+/// The first unfinished step of these projects.
+pub fn next<'a>(lab: &Lab, projects: &[&'a Project]) -> Result<Option<Step<'a>>> {
+    let submission = lab.submission();
+    for project in projects {
+        let results = Results::load(lab, project);
+        let failed = project.tests.iter().find(|test| results.passed(test) != Some(true));
+        let step = match project.is_design() {
+            true => failed.map(|test| milestone(lab, project, test)),
+            false => next_exercise(lab, project, &submission, &results)?.or(failed.map(|_| Step::whole(project))),
+        };
+        if step.is_some() {
+            return Ok(step);
+        }
+    }
+    Ok(None)
+}
+
+fn next_exercise<'a>(
+    lab: &Lab,
+    project: &'a Project,
+    submission: &Submission,
+    results: &Results,
+) -> Result<Option<Step<'a>>> {
+    let regions = lab.markers.iter().flat_map(|(name, file)| file.regions.iter().map(move |it| (name, it)));
+    let own: Vec<(&str, &Region)> = regions.filter(|(_, it)| it.tag == tag_of(project)).collect();
+    let stubs = Vec::from_iter(own.iter().map(|(_, it)| *it).filter(|it| !submission.has_begun(it)));
+    // A student's design may call a later exercise. Such a test waits until that is written.
+    let is_settled =
+        |test: &&Test| results.passed(test) == Some(true) || stubs.iter().any(|it| results.has_reached(test, it));
+    for (number, name) in (1..).zip(&project.exercises) {
+        let Some(&(file, region)) = own.iter().find(|(_, it)| it.name == *name) else { continue };
+        let is_stub = stubs.contains(&region);
+        if is_stub || !project.tests_of(name).iter().all(is_settled) {
+            let line = submission.piece(region).map_or(region.begin + 1, |code| code.line);
+            let mut details = vec![("edit", format!("{file}:{line}"))];
+            details.extend(hints::specification(region)?.map(|page| ("read", format!("{page}, section {name}"))));
+            details.push(("hint", format!("make hint EXERCISE={}/{name}", project.id)));
+            let title = format!("exercise {number} of {}: {name}", project.exercises.len());
+            let command = format!("{} EXERCISE={name}", project.make_target());
+            return Ok(Some(Step { project, command, is_stub, title, details }));
+        }
+    }
+    Ok(None)
+}
+
+/// The milestone of a test.
+fn milestone<'a>(lab: &Lab, project: &'a Project, test: &Test) -> Step<'a> {
+    let title = project.step_of(test).replacen('M', "m", 1);
+    let number = title.split([' ', ':']).nth(1).unwrap_or_default();
+    let starter = lab.starter(project);
+    let mut details = Vec::from_iter(starter.into_keys().filter(|it| !it.contains("/__")).map(|it| ("edit", it)));
+    let chapter = format!("{}.md", project.suffix());
+    let mut pages = lab.given.iter().filter(|(name, _)| name.starts_with("docs/lab/design/"));
+    details.extend(pages.find(|(name, _)| name.ends_with(&chapter)).map(|(name, page)| {
+        let heading = page.lines().position(|line| line == "## Milestones");
+        ("read", heading.map_or(name.clone(), |index| format!("{name}:{}, section Milestones", index + 1)))
+    }));
+    let command = format!("{} MILESTONE={number}", project.make_target());
+    Step { project, command, is_stub: false, title, details }
+}
+
+/// The table of all projects, and the next step among `chosen`.
+pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
+    let (projects, mut rows, mut sums) = (lab.projects(), Vec::new(), (0, 0));
+    for project in &projects {
+        let results = Results::load(lab, project);
+        let state = match project.tests.iter().filter(|test| results.passed(test).is_some()).count() {
+            0 => "not run",
+            _ if project.tests.iter().any(|test| results.is_stale(test)) => "stale",
+            run if run < project.tests.len() => "partly run",
+            _ if results.points(project) == project.points() => "done",
+            _ => "",
+        };
+        sums = (sums.0 + results.points(project), sums.1 + project.points());
+        rows.push((project.id.as_str(), (results.points(project), project.points()), state, project.title.as_str()));
+    }
+    rows.push(("total", sums, "", ""));
+    let (mut page, width) = (String::new(), rows.iter().map(|row| row.0.len()).max().unwrap_or_default());
+    for (id, (points, possible), state, title) in &rows {
+        page += format!("{id:<width$}  {points:>4} of {possible:<4}  {state:<10}  {title}").trim_end();
+        page += "\n";
+    }
+    if !lab.labs.later.is_empty() {
+        page += &format!("in later releases: {}\n", lab.labs.later.join(", "));
+    }
+    if let Some((project, _)) = projects.iter().zip(&rows).find(|(_, row)| row.2 == "stale") {
+        page += &format!("stale: the code has changed since some tests ran; run `make {}`\n", project.make_target());
+    }
+    Ok(format!("{page}\n{}", outlook(lab, chosen)?))
+}
+
+/// Prints the next step after a successful test run.
+pub fn show_next(lab: &Lab) -> Result<()> {
+    if env::var_os(WATCHED).is_none() {
+        print!("\n{}", outlook(lab, &lab.projects())?);
+    }
+    Ok(())
+}
+
+/// The next step, preferably among `chosen`, or what follows the last.
+fn outlook(lab: &Lab, chosen: &[&Project]) -> Result<String> {
+    if let Some(step) = next(lab, &[chosen, &lab.projects()].concat())? {
+        return Ok(step.describe());
+    }
+    let later = lab.is_rust().then(|| None::<String>).flatten().map(|it| it + "\n");
+    let done = "Every test passed when it last ran. `make submission` runs them again, and packs your work.";
+    Ok(format!("{done}\n{}", later.unwrap_or_default()))
+}

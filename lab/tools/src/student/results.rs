@@ -1,0 +1,110 @@
+//! The last outcome of each graded test, in `.progress`, and whether the code has changed since.
+//!
+//! The results are a cache: a file that is missing or damaged means that no test has run.
+
+use std::{collections::BTreeMap, fs, path::PathBuf, process};
+
+use serde::{Deserialize, Serialize};
+
+use super::Lab;
+use crate::{
+    error::at,
+    grade::given,
+    labs::{Project, Test},
+    markers::{Marked, Region, regions_in, tag_of},
+    stamp, tree,
+};
+
+/// Outside `target`, so that it outlives `cargo clean`.
+const DIRECTORY: &str = ".progress";
+
+/// The results of one project.
+pub struct Results {
+    file: PathBuf,
+    /// The digest of the code when the results were loaded.
+    code: String,
+    tests: BTreeMap<String, Entry>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Entry {
+    passed: bool,
+    /// The digest of the code that was tested.
+    code: String,
+    /// The unwritten exercise that the test reached, as in `2AB: log::maybe_append`.
+    stub: Option<String>,
+}
+
+impl Results {
+    /// Reads them. Call this before compiling, so that an edit during the run makes its outcomes stale.
+    pub fn load(lab: &Lab, project: &Project) -> Self {
+        let file = lab.root.join(DIRECTORY).join(format!("{}.json", project.id));
+        let tests = fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+        Self { file, code: digest(lab, project), tests }
+    }
+
+    /// Saves the outcome of a test that printed `output`.
+    pub fn record(&mut self, name: &str, passed: bool, output: &str) {
+        let stub = output.split_once("not yet implemented: ").map(|(_, rest)| rest.split_whitespace().take(2));
+        let stub = stub.map(|words| Vec::from_iter(words).join(" "));
+        self.tests.insert(name.to_owned(), Entry { passed, code: self.code.clone(), stub });
+        self.save();
+    }
+
+    /// Marks all results as stale.
+    pub fn make_stale(&mut self) {
+        self.tests.values_mut().for_each(|entry| entry.code.clear());
+        self.save();
+    }
+
+    fn save(&self) {
+        let json = serde_json::to_vec(&self.tests).expect("invariant: strings can be serialised");
+        let partial = self.file.with_extension(process::id().to_string());
+        let saved = tree::write(&self.file.with_file_name(".gitignore"), "*\n")
+            .and_then(|()| tree::write(&partial, &json))
+            .and_then(|()| fs::rename(&partial, &self.file).map_err(at(&self.file)));
+        if let Err(error) = saved {
+            eprintln!("warning: `make progress` will lack this result: {error}");
+        }
+    }
+
+    /// Whether a test passed when it last ran; `None` if it never did.
+    pub fn passed(&self, test: &Test) -> Option<bool> {
+        self.tests.get(&test.name).map(|entry| entry.passed)
+    }
+
+    /// Whether the code has changed since a test last ran.
+    pub fn is_stale(&self, test: &Test) -> bool {
+        self.tests.get(&test.name).is_some_and(|entry| entry.code != self.code)
+    }
+
+    /// Whether a test stopped at the stub of this exercise.
+    pub fn has_reached(&self, test: &Test, stub: &Region) -> bool {
+        self.tests.get(&test.name).is_some_and(|entry| entry.stub == Some(format!("{}: {}", stub.tag, stub.name)))
+    }
+
+    /// The points of the tests that passed.
+    pub fn points(&self, project: &Project) -> u32 {
+        project.tests.iter().filter(|test| self.passed(test) == Some(true)).map(|test| test.points).sum()
+    }
+}
+
+/// A digest of the release, and of the student's code that a project runs. Work on later projects does not change it.
+fn digest(lab: &Lab, project: &Project) -> String {
+    let pack = fs::read(lab.root.join(given::FILE)).unwrap_or_default();
+    // A zlib stream ends with the checksum of its contents.
+    let mut code = format!("{:?} {:?}", pack.last_chunk::<4>(), lab.solution(project));
+    let due = Vec::from_iter(lab.labs.through(project).map(tag_of));
+    let with_exercises = lab.markers.iter().filter(|(_, file)| file.regions.iter().any(|it| due.contains(&it.tag)));
+    let crates = Vec::from_iter(with_exercises.filter_map(|(name, _)| name.split_inclusive("/src/").next()));
+    for (name, given) in lab.markers.iter().filter(|(name, _)| crates.iter().any(|it| name.starts_with(it))) {
+        let text = lab.read(name);
+        let without_later =
+            |file: &Marked| file.with(|it| (it.is_exercise() && !due.contains(&it.tag)).then(String::new));
+        if text != given.text {
+            let text = without_later(&Marked { regions: regions_in(&text), text });
+            code.extend((text != without_later(given)).then(|| format!("{name}\n{text}")));
+        }
+    }
+    stamp::digest(code.as_bytes())
+}
