@@ -32,7 +32,8 @@ mod tests {
     async fn a_transfer_gives_way_and_its_panic_is_an_error() {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let own = niceness();
-        assert!(run_aside("aside", niceness).unwrap().await.unwrap() > own);
+        // Under `nice`, the process may already run at the background priority or below it.
+        assert_eq!(run_aside("aside", niceness).unwrap().await.unwrap(), own.max(10));
         assert_eq!(niceness(), own);
         let panicked = run_aside("aside", || panic!("on purpose")).unwrap().await;
         assert_eq!(panicked, Err::<(), _>("the thread aside panicked".to_owned()));

@@ -43,7 +43,12 @@ fn assert_workers_give_way(store: u32) {
     let of = |part: &str| -> Vec<i32> { threads.iter().filter(|(name, _)| name.contains(part)).map(|t| t.1).collect() };
     let (workers, rafts) = (of("worker-"), of("raft-0"));
     assert!(!workers.is_empty() && !rafts.is_empty(), "{threads:?}");
-    assert!(workers.iter().all(|worker| rafts.iter().all(|raft| worker > raft)), "{threads:?}");
+    // Under `nice`, the process may already run at the background priority or below it.
+    let own = rustix::process::getpriority_process(None).expect("the nice value");
+    assert!(
+        workers.iter().all(|worker| *worker == own.max(10)) && rafts.iter().all(|raft| *raft == own),
+        "{threads:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
