@@ -30,7 +30,7 @@ readonly STOP_SECONDS=20
 readonly DATA=${DATA:-$PWD/.cluster}
 # How messages repeat the folder, so that their commands can be copied.
 prefix=
-if [[ $DATA != "$PWD/.cluster" ]]; then prefix="DATA=$DATA "; fi
+if [[ $DATA != "$PWD/.cluster" ]]; then printf -v prefix 'DATA=%q ' "$DATA"; fi
 readonly prefix
 
 # ---- settings ----
@@ -354,8 +354,11 @@ start_all() {
 greet() {
   local member flags ctl scheme=http curl=curl folder=$DATA/certificates
   set_flags operator
-  ctl="$binaries/tinykv-ctl --scheduler $(scheduler_addresses)${flags[*]:+ ${flags[*]}}"
+  # Quoted, so that the commands can be pasted even if a path has spaces.
+  printf -v ctl '%q --scheduler %s' "$binaries/tinykv-ctl" "$(scheduler_addresses)"
   if ((TLS)); then
+    ctl+=$(printf ' %q' "${flags[@]}")
+    printf -v folder %q "$folder"
     scheme=https
     curl="curl --cacert $folder/ca.pem --cert $folder/client.pem --key $folder/client-key.pem"
   fi

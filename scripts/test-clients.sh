@@ -39,6 +39,10 @@ build_python() {
   cp tests/clients/python/requirements.txt "$folder"
 }
 
+python_client() {
+  "$BUILT/python/bin/python" -B tests/clients/python/check.py "$@"
+}
+
 # Builds a client if its language is there. The first time this downloads its packages, and takes some minutes.
 prepare() {
   local name=$1 language=$2 program=$3
@@ -57,7 +61,7 @@ prepare pd go "$BUILT/client-pd"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"
 prepare rust protoc "$BUILT/rust/debug/client-etcd"
-prepare python python3.11 "$BUILT/python/bin/python -B tests/clients/python/check.py"
+prepare python python3.11 python_client
 if ((${#clients[@]} == 0)); then exit; fi
 
 first=$(free_ports)
@@ -74,8 +78,7 @@ CLIENT_LOG=$DATA/clients.log
 export SCHEDULER SCHEDULERS_AT TINYKV_CTL CLUSTER CLIENT_LOG
 say "running the checks; the clients log to $CLIENT_LOG"
 for client in "${clients[@]}"; do
-  # shellcheck disable=SC2086 # a command and its arguments
-  $client "$@" 2>>"$CLIENT_LOG" || echo "${client##*/} failed" >>"$DATA/failures"
+  "$client" "$@" 2>>"$CLIENT_LOG" || echo "${client##*/} failed" >>"$DATA/failures"
 done | tee "$DATA/outcomes"
 
 passed=$(grep -c ' s  ok$' "$DATA/outcomes") || true
