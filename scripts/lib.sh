@@ -52,6 +52,11 @@ current_commit() {
   if git cat-file -e HEAD:./Cargo.toml 2>/dev/null; then git rev-parse --short=7 HEAD; fi
 }
 
+# The released commits, from the oldest on. With the argument `rolling`, only those that support a rolling upgrade.
+released_commits() {
+  awk -F '[|` ]+' -v upgrade="${1:-}" '/^[|] `/ && (upgrade == "" || $6 == upgrade) { print $2 }' docs/reference/versions.md
+}
+
 # The folder where cargo puts what it builds.
 target_folder() {
   cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
@@ -67,12 +72,15 @@ linters_folder() {
 # Ends the script if the target folder holds what another copy of the tree has built. cargo tells the crates of two copies apart by their
 # place in the tree alone, so in a shared folder it takes one copy's builds for the other's, without a word.
 claim_target_folder() {
-  local folder owner
+  local folder owner claimed
   folder=$(target_folder)
   mkdir -p "$folder"
   owner=$(cat "$folder/built-from" 2>/dev/null) || owner=$PWD
-  if [[ $owner != "$PWD" && -f $owner/Cargo.toml ]]; then
+  # In a copy of a target directory, this still names the original, so the claim does not apply.
+  claimed=$(cat "$folder/built-into" 2>/dev/null) || claimed=$owner/target
+  if [[ $claimed -ef $folder && ! $owner -ef . && -f $owner/Cargo.toml ]]; then
     die "the target directory $folder is used by the checkout in $owner; unset CARGO_TARGET_DIR, or set it to a directory for this checkout only"
   fi
-  printf '%s\n' "$PWD" >"$folder/built-from"
+  pwd -P >"$folder/built-from"
+  (cd "$folder" && pwd -P >built-into)
 }

@@ -3,7 +3,9 @@
 #
 #   scripts/setup.sh [FOR ...]
 #
-# Rust and a linker are always needed. FOR says what else:
+# Rust and a linker are always needed. Rust is installed for the user, so only a missing package requires root.
+# FOR says what else:
+#   git         git, which writes and upgrades handouts
 #   rocksdb     a C++ compiler and libclang, which clang brings both: all that stores data on disk
 #   cluster     the same, and curl and flock, which scripts/cluster.sh uses
 #   raft-peer   protoc: the comparison with the `raft` crate, which generates its messages when it is built
@@ -37,15 +39,17 @@ has() {
   command -v "$1" >/dev/null
 }
 
-# Runs a command as root.
+is_root() {
+  [[ $(id -u) == 0 ]]
+}
+
 as_root() {
-  if [[ $(id -u) == 0 ]]; then
-    "$@"
-  elif has sudo; then
-    sudo "$@"
-  else
-    die "installing packages requires root, and sudo is not available; run as root: $*"
-  fi
+  if is_root; then "$@"; else sudo "$@"; fi
+}
+
+# True for root, and for a user whom sudo permits to run `env`, as install_packages does. May ask for a password.
+can_become_root() {
+  is_root || { has sudo && sudo env true; }
 }
 
 # True if a file matches one of the patterns.
@@ -87,19 +91,23 @@ check_cargo_runs() {
 
 # True if bubblewrap can be installed and used. Otherwise the grader has its restricted sandbox.
 wants_bubblewrap() {
-  [[ ${TINYKV_SANDBOX:-} != restricted ]] && has apt-get && { ((EUID == 0)) || has sudo; } &&
-    unshare --user true 2>/dev/null
+  [[ ${TINYKV_SANDBOX:-} != restricted ]] && has apt-get && unshare --user true 2>/dev/null && can_become_root
+}
+
+# Prints the missing Debian packages that are useful, but that the graded tests may not need: cargo can have its crates
+# already, or find certificates elsewhere.
+optional_packages() {
+  if ! has git; then echo git; fi
+  if ! any_file /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt; then
+    echo ca-certificates
+  fi
 }
 
 # Prints the Debian packages that are missing for these tasks.
 missing_packages() {
   local task
   if ! has cc; then echo gcc libc6-dev; fi
-  if ! has git; then echo git; fi
-  if ! any_file /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt; then
-    echo ca-certificates
-  fi
-  if ! has_rust && ! has curl; then echo curl; fi
+  if ! has_rust && ! has rustup && ! has curl && ! has wget; then echo curl; fi
   for task in "$@"; do
     case $task in
       rocksdb | cluster)
@@ -108,6 +116,7 @@ missing_packages() {
         if [[ $task == cluster ]] && ! has curl; then echo curl; fi
         if [[ $task == cluster ]] && ! has flock; then echo util-linux; fi
         ;;
+      git) if ! has git; then echo git; fi ;;
       raft-peer) if ! has protoc; then echo protobuf-compiler; fi ;;
       etcd-client)
         if ! has protoc; then echo protobuf-compiler; fi
@@ -138,6 +147,7 @@ missing_packages() {
         if ((EUID == 0)) && ! has mount; then echo mount; fi
         ;;
       grading)
+        if ! has git; then echo git; fi
         if ! has bwrap && wants_bubblewrap; then echo bubblewrap; fi
         if ! has bzip2; then echo bzip2; fi
         if ! has xz; then echo xz-utils; fi
@@ -149,16 +159,22 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
+}
+
+apt_install() {
+  as_root env DEBIAN_FRONTEND=noninteractive apt-get update -q &&
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"
 }
 
 install_packages() {
   has apt-get || die "apt-get is not available; install the equivalents of these Debian packages manually: $*"
   say "installing with apt-get: $*"
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get update -q
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"
+  can_become_root ||
+    die "installing packages requires root, and you cannot use sudo; ask an administrator to run: apt-get install $*"
+  apt_install "$@" || die "apt-get failed; correct the error above, or install these packages manually: $*"
 }
 
 # True if the distribution offers rustup as a package (Debian 13, Ubuntu 24.04 and later).
@@ -166,17 +182,21 @@ offers_rustup() {
   has apt-cache && [[ $(apt-cache policy rustup | sed -n 's/^ *Candidate: //p') == [0-9]* ]]
 }
 
+download() {
+  if has curl; then curl --proto '=https' --tlsv1.2 -sSf "$1"; else wget --https-only -nv -O - "$1"; fi
+}
+
 install_rust() {
   local remedy="curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y"
   if has cargo && ! has rustup; then say "$(cargo --version) is too old: Rust $RUST_NEEDED or newer is required"; fi
-  if ! has rustup && offers_rustup; then install_packages rustup; fi
+  if ! has rustup && is_root && offers_rustup; then install_packages rustup; fi
   if has rustup; then
     say "installing the stable Rust toolchain with rustup"
     rustup toolchain install stable --profile default
     rustup default stable
   else
     say "installing the stable Rust toolchain into $HOME/.cargo with the installer from https://rustup.rs"
-    curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --no-modify-path --profile default ||
+    download https://sh.rustup.rs | sh -s -- -y --no-modify-path --profile default ||
       die "the Rust installer failed; install Rust $RUST_NEEDED or newer yourself, for example: $remedy"
   fi
   hash -r
@@ -249,6 +269,13 @@ install_go() {
 wanted=$(missing_packages "$@")
 # shellcheck disable=SC2086 # names of packages are words
 if [[ -n $wanted ]]; then install_packages $wanted; fi
+# Optional packages are not worth a password prompt of their own.
+optional=$(optional_packages)
+if [[ -n $optional ]] && has apt-get && { is_root || [[ -n $wanted ]]; }; then
+  say "installing with apt-get: ${optional//$'\n'/ }"
+  # shellcheck disable=SC2086 # names of packages are words
+  apt_install $optional || say "continuing without these optional packages"
+fi
 check_cargo_runs
 if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
