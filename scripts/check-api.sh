@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks that the public Rust API of the working tree is compatible with every release.
 #
-#   scripts/check-api.sh
+#   scripts/check-api.sh [--latest]     with --latest, only with the latest release
 #
 # The check fails on a finding that tests/released/api-exceptions.txt does not list, and on a listed finding that no
 # longer occurs. It sees removed libraries, Cargo features and items, and additions that break callers. It does not see
@@ -17,7 +17,14 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-readonly RELEASES=(97be2a8 a417eff aacd2bc2)
+mapfile -t RELEASES < <(released_commits)
+((${#RELEASES[@]} > 0)) || die "docs/reference/versions.md lists no release; repair its table"
+case $* in
+  '') only='' ;;
+  --latest) only=${RELEASES[-1]} RELEASES=("${RELEASES[-1]}") ;;
+  *) die "usage: $0 [--latest]" ;;
+esac
+readonly RELEASES
 readonly EXCEPTIONS=tests/released/api-exceptions.txt
 # Each version reads only a few versions of rustdoc's JSON format, so a new Rust release can require a newer one.
 readonly TOOL_VERSION=0.51.0
@@ -168,7 +175,7 @@ document . "$CACHE/current"
 
 say "comparing with ${RELEASES[*]}"
 for release in "${RELEASES[@]}"; do findings "$release"; done | sort -u >"$WORK/findings"
-sed -E '/^(#|$)/d' "$EXCEPTIONS" | sort -u >"$WORK/exceptions"
+sed -En -e '/^(#|$)/d' -e "/^$only/p" "$EXCEPTIONS" | sort -u >"$WORK/exceptions"
 unexpected=$(comm -23 "$WORK/findings" "$WORK/exceptions")
 stale=$(comm -13 "$WORK/findings" "$WORK/exceptions")
 if [[ -n $unexpected ]]; then

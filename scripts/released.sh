@@ -10,7 +10,9 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
-readonly RELEASES=(a417eff aacd2bc2)
+mapfile -t RELEASES < <(released_commits rolling)
+((${#RELEASES[@]} > 0)) || die "docs/reference/versions.md lists no release with a rolling upgrade; repair its table"
+readonly RELEASES
 readonly RELEASED_PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl)
 readonly CACHES=${XDG_CACHE_HOME:-$HOME/.cache}/tinykv
 

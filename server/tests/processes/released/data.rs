@@ -12,7 +12,7 @@ use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
 use serde::Deserialize;
 use storage::hex::hex;
 use test_cluster::ctl::run_json;
-use test_cluster::process::program;
+use test_cluster::process::command;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, status};
 
@@ -97,12 +97,32 @@ async fn data_of_aacd2bc2_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn data_of_a00e504a_opens() {
+    opens("a00e504a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_backup_of_aacd2bc2_restores() {
+    restores("aacd2bc2", &["chain"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_backup_of_a00e504a_restores() {
+    restores("a00e504a", &["chain"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_backup_of_a00e504a_restores_with_its_key() {
+    restores("a00e504a", &["encrypted", "--key-file", "backup.key"]).await;
+}
+
+/// Restores each backup of the chain that the arguments in `source` select from the release's archive.
+async fn restores(release: &str, source: &[&str]) {
     let directory = tempfile::tempdir().expect("a directory");
-    extract(&record("aacd2bc2/backup.tar.xz"), directory.path());
+    extract(&record(release).join("backup.tar.xz"), directory.path());
     let chain: [Expected; 3] = serde_json::from_str(&read(&directory.path().join("expected.json"))).expect("JSON");
     let tinykv = |arguments: &[&str]| {
-        let output = Command::new(program("tinykv")).args(arguments).arg(directory.path().join("chain")).output();
+        let output = command("tinykv").args(arguments).args(source).current_dir(directory.path()).output();
         let output = output.expect("run tinykv");
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     };

@@ -7,17 +7,22 @@ use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, TIMEOUT};
 
-use super::{RELEASES, RENAMED_KEYS, read, record, root};
+use super::versions::releases;
+use super::{RENAMED_KEYS, read, record, root};
 
 const NONE: [&str; 0] = [];
 /// Make targets that `make handout` removes from the students' tree.
-const NOT_IN_HANDOUT: [&str; 17] = [
+const NOT_IN_HANDOUT: [&str; 27] = [
+    "autograder",
+    "bench-languages",
     "bench-raft",
     "blank",
     "check-api",
     "check-blanks",
     "check-design",
+    "check-editions",
     "check-grading",
+    "check-handouts",
     "check-mutation",
     "check-plain",
     "dist",
@@ -26,6 +31,12 @@ const NOT_IN_HANDOUT: [&str; 17] = [
     "interop",
     "interop-replay",
     "mutants",
+    "my-bench",
+    "my-chaos",
+    "my-clean",
+    "my-cluster",
+    "my-shell",
+    "my-stop",
     "test-design-%",
     "test-dist",
     "uninstall",
@@ -66,7 +77,7 @@ fn commands_and_flags_are_accepted() {
 
 #[test]
 fn configuration_files_load_with_their_values() {
-    for release in RELEASES {
+    for release in releases().iter().map(|release| release.commit) {
         for name in ["tinykv-server", "tinykv-scheduler"] {
             let file = record(release).join(format!("{name}.toml"));
             let output = Command::new(program(name)).arg("--config").arg(&file).arg("--print-config").output();
@@ -110,6 +121,7 @@ async fn routes_and_metrics_are_served() {
     let located = cluster.locate(b"a").await;
     let address = |process: &str| if process == "store" { cluster.status_addr(0) } else { cluster.scheduler_addr() };
     wait_until("the store to be ready", TIMEOUT, || http_get(cluster.status_addr(0), "/ready")).await;
+    wait_until("the cluster to be healthy", TIMEOUT, || http_get(cluster.scheduler_addr(), "/health/cluster")).await;
     let mut missing = Vec::new();
     for entry in entries("routes.txt") {
         let path = entry[1].replace("{store}", &located.leader.store_id.to_string());

@@ -5,10 +5,9 @@ mod data;
 mod grpc;
 mod interfaces;
 mod rolling;
+mod versions;
 
 use std::path::{Path, PathBuf};
-
-const RELEASES: [&str; 3] = ["97be2a8", "a417eff", "aacd2bc2"];
 
 /// Configuration keys that have a new name: the program, the released name, and the name that `--print-config` prints.
 pub const RENAMED_KEYS: [(&str, &str, &str); 4] = [
@@ -18,8 +17,8 @@ pub const RENAMED_KEYS: [(&str, &str, &str); 4] = [
     ("tinykv-scheduler", "schedule.leaders-at-a-time", "schedule.max-concurrent-leader-transfers"),
 ];
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("server is a directory of the workspace")
+fn root() -> PathBuf {
+    Path::new("..").canonicalize().expect("tests run in the directory of their package")
 }
 
 fn record(name: &str) -> PathBuf {

@@ -74,6 +74,8 @@ pub async fn assert_off(release: Release, cluster: &Cluster, client: &Client) {
         named_stores == stores && named_schedulers.len() == schedulers
     };
     match cluster.is_current(Member::Scheduler(cluster.leading_scheduler().await)) {
+        // No feature waits for the remaining members.
+        _ if release.format == format::CURRENT => wait_for_no_problem(cluster).await,
         true => wait_for_status(cluster, &format!("{stores:?} and {schedulers} schedulers"), names_them).await,
         // To this leader, every member supports the newest format.
         false if release.format > format::FIRST => {}

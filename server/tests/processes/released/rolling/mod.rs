@@ -22,6 +22,7 @@ use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Member, Options};
 
+use super::versions::Release;
 use load::Load;
 
 /// The limit of every wait. It only has to end a test that is stuck.
@@ -30,14 +31,6 @@ const BOUND: Duration = Duration::from_secs(120);
 /// Short intervals, so that each mixed state also sees log compaction, hibernation and GC.
 const STORE_CONFIG: &str = "[raftstore]\nstore-heartbeat = \"1s\"\nlog-gc-interval = \"1s\"\nhibernate-after = \"1s\"\n\
                             [gc]\ninterval = \"300ms\"\n";
-
-/// A release from which a cluster can be upgraded while it serves.
-#[derive(Clone, Copy, Debug)]
-struct Release {
-    commit: &'static str,
-    /// The newest data format that it supports.
-    format: u32,
-}
 
 #[derive(Clone, Copy, Debug)]
 enum Version {
@@ -170,39 +163,44 @@ async fn assert_equal_replicas(mut cluster: Cluster) {
     assert!(crate::engine::assert_equal_data(&cluster) > 0);
 }
 
-/// Defines the tests of one release.
+/// Defines the tests of each release.
 macro_rules! upgrades {
-    ($module:ident, $release:expr) => {
-        mod $module {
+    ($($module:ident: $commit:literal),*) => {
+        pub const TESTED: &[&str] = &[$($commit),*];
+
+        $(mod $module {
             use super::*;
 
             #[tokio::test(flavor = "multi_thread")]
             async fn schedulers_first() {
-                assert_equal_replicas(roll($release, 3, |_| {}).await).await;
+                assert_equal_replicas(roll(Release::of($commit), 3, |_| {}).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
             async fn stores_first() {
-                assert_equal_replicas(roll($release, 3, |members| members.rotate_left(3)).await).await;
+                assert_equal_replicas(roll(Release::of($commit), 3, |members| members.rotate_left(3)).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
             async fn a_single_scheduler_between_the_stores() {
-                assert_equal_replicas(roll($release, 1, |members| members.swap(0, 1)).await).await;
+                assert_equal_replicas(roll(Release::of($commit), 1, |members| members.swap(0, 1)).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
-            async fn a_released_program_cannot_return_after_the_upgrade() {
-                way_back::is_closed_after_the_upgrade($release).await;
+            async fn a_released_program_returns_only_to_its_own_format() {
+                let release = Release::of($commit);
+                match release.format == proto::format::CURRENT {
+                    true => way_back::is_open_within_a_format(release).await,
+                    false => way_back::is_closed_after_the_upgrade(release).await,
+                }
             }
 
             #[tokio::test(flavor = "multi_thread")]
             async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
-                way_back::is_open_before_the_format_rises($release).await;
+                way_back::is_open_before_the_format_rises(Release::of($commit)).await;
             }
-        }
+        })*
     };
 }
 
-upgrades!(from_a417eff, Release { commit: "a417eff", format: 1 });
-upgrades!(from_aacd2bc2, Release { commit: "aacd2bc2", format: 3 });
+upgrades!(from_a417eff: "a417eff", from_aacd2bc2: "aacd2bc2", from_a00e504a: "a00e504a");

@@ -9,7 +9,11 @@ use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Member};
 
 use super::features::{wait_for_current_format, wait_for_no_problem};
-use super::{BOUND, Release, Version, connect, exchanges, options, released_programs, start, stop, store_id, upgrade};
+use super::load::Load;
+use super::{
+    BOUND, Release, Version, assert_equal_replicas, connect, exchanges, options, released_programs, start, stop,
+    store_id, upgrade,
+};
 
 const STORE: Member = Member::Store(2);
 const SCHEDULER: Member = Member::Scheduler(2);
@@ -75,6 +79,25 @@ pub async fn is_closed_after_the_upgrade(release: Release) {
     exchanges::lead(&cluster, Version::Current, "key", 2).await;
     assert_eq!(client.raw().get("key").await.expect("get"), Some("value".into()));
     wait_for_no_problem(&cluster).await;
+}
+
+/// Upgrades every member under load, then returns each to the release with its directory.
+pub async fn is_open_within_a_format(release: Release) {
+    let released = released_programs(release);
+    let mut cluster = Cluster::start_from(&released, options(3)).await;
+    exchanges::prepare(release, &cluster).await;
+    let load = Load::start(&cluster).await;
+    for programs in [None, Some(released.as_path())] {
+        for member in cluster.members() {
+            stop(&mut cluster, member).await;
+            cluster.set_programs(member, programs);
+            cluster.start_member(member).await;
+            wait_until(&format!("{member:?} to be ready"), BOUND, || cluster.probe_ready(member)).await;
+            load.wait_for_progress().await;
+        }
+    }
+    load.finish().await;
+    assert_equal_replicas(cluster).await;
 }
 
 pub async fn is_open_before_the_format_rises(release: Release) {
