@@ -4,7 +4,6 @@
 //! messages of one page that share a name need the longer form.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 /// Pages, and the packages that they cover together.
 const PAGES: &[(&[&str], &[&str])] = &[
@@ -18,8 +17,7 @@ const PAGES: &[(&[&str], &[&str])] = &[
 ];
 
 fn read(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// The fields of every message that has any, by the message's full name.

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::PROGRAM;
+use super::program;
 
 /// Generous: test machines are busy.
 const BOUND: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ impl Group {
     }
 
     pub fn run(&mut self, number: usize) {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(program());
         command.args(["--name", &format!("s{number}"), "--addr", &self.addresses[number], "--data-dir"]);
         command.arg(self.data_dir(number));
         command.arg("--log-file").arg(self.folder.path().join(format!("{number}.log")));

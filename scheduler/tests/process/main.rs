@@ -9,13 +9,15 @@ mod operations;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use proto::metapb::Store;
 use slog::{Discard, Logger, o};
 
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_tinykv-scheduler");
+pub(crate) fn program() -> PathBuf {
+    std::env::current_exe().unwrap().with_file_name("../tinykv-scheduler")
+}
 
 /// A running scheduler; killed when the test ends early.
 struct Process {
@@ -27,7 +29,7 @@ struct Process {
 impl Process {
     /// Starts it on a free port and waits for the line that says where it serves.
     fn start(data_dir: &Path) -> Self {
-        let mut child = Command::new(PROGRAM)
+        let mut child = Command::new(program())
             .args(["--addr", "127.0.0.1:0", "--data-dir"])
             .arg(data_dir)
             .stderr(Stdio::piped())
@@ -78,7 +80,7 @@ impl Drop for Process {
 }
 
 fn run(args: &[&str]) -> Output {
-    Command::new(PROGRAM).args(args).output().unwrap()
+    Command::new(program()).args(args).output().unwrap()
 }
 
 fn fails(args: &[&str], code: i32, words: &[&str]) {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::group::{Group, wait_until};
-use super::{BufReader, PROGRAM, Process, run};
+use super::{BufReader, Process, program, run};
 
 /// Waits until `path` responds with this status, and a body that starts with `text`.
 async fn wait_for(address: &str, path: &str, status: u16, text: &str) {
@@ -27,7 +27,7 @@ async fn wait_for(address: &str, path: &str, status: u16, text: &str) {
 /// Starts a scheduler without waiting for it.
 fn spawn(data_dir: &Path, args: &[&str]) -> Process {
     let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command.args(["--addr", &address]).args(args).arg("--data-dir").arg(data_dir);
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     Process { stderr: BufReader::new(child.stderr.take().unwrap()), child, address }

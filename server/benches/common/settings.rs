@@ -52,7 +52,7 @@ pub fn out_folder() -> Option<PathBuf> {
 /// The folder for the servers' data: below `OUT`, or below the target folder. Stops when that is kept in memory, where a
 /// sync costs nothing and the numbers would mean nothing.
 pub fn data_folder(out: Option<&Path>) -> PathBuf {
-    let folder = out.map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), Path::to_path_buf);
+    let folder = out.map_or_else(test_cluster::default_parent, Path::to_path_buf);
     std::fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("cannot create {}: {error}", folder.display()));
     const TMPFS: i64 = 0x0102_1994;
     const RAMFS: i64 = 0x8584_58f6;

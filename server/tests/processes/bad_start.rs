@@ -31,7 +31,7 @@ impl Ended {
 }
 
 pub(crate) fn folder() -> TempDir {
-    let parent = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
+    let parent = test_cluster::default_parent();
     tempfile::Builder::new().prefix("start-").tempdir_in(parent).expect("make a folder")
 }
 

@@ -54,7 +54,7 @@ pub(crate) struct Secured {
 
 impl Secured {
     pub(crate) fn start() -> Self {
-        let parent = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
+        let parent = test_cluster::default_parent();
         let folder = tempfile::Builder::new().prefix("secured-").tempdir_in(parent).expect("make a folder");
         let certificates = folder.path().join("certificates");
         make_certificates(&certificates);

@@ -13,7 +13,7 @@ use test_cluster::{Cluster, TIMEOUT};
 use crate::released::RENAMED_KEYS;
 
 fn read(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
+    let path = Path::new("..").join(path);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 

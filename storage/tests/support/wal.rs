@@ -247,7 +247,7 @@ fn a_loss_is_accepted_only_once() {
 /// The fixture is the KV engine of a store of format 4, killed after a raw put, a split and another put.
 #[test]
 fn the_marks_of_format_4_are_recognised() {
-    let fixture = contents(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/marked-wal"));
+    let fixture = contents(Path::new("tests/fixtures/marked-wal"));
     for flipped in [0, 1, 12] {
         let copy = tempfile::tempdir().unwrap();
         for (path, mut bytes) in fixture.clone() {

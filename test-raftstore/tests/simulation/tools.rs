@@ -33,7 +33,8 @@ fn the_old_names_of_flags_are_accepted() {
         &["--only", "wish:1"],
     ];
     for flags in old {
-        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(flags).args(["--seeds", "0..0"]).output().unwrap();
+        let program = std::env::current_exe().unwrap().with_file_name("../sim");
+        let output = Command::new(program).args(flags).args(["--seeds", "0..0"]).output().unwrap();
         assert!(output.status.success(), "{flags:?}: {}", String::from_utf8_lossy(&output.stderr));
         let printed = String::from_utf8_lossy(&output.stdout);
         assert!(printed.ends_with("seeds passed: 0, 0.0 seeds/s, 0 steps/s\n"), "{flags:?}: {printed}");
@@ -59,7 +60,7 @@ fn a_failing_seed_shrinks_to_what_it_needs() {
 
 /// The page as a browser has it after a moment, or `None` with a message where there is no browser.
 fn browse(page: &str) -> Option<String> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/browse.sh");
+    let script = "../scripts/browse.sh";
     let output = Command::new("bash").args([script, page]).stderr(Stdio::inherit()).output().expect("run bash");
     let there_is_none = output.status.code() == Some(69);
     assert!(there_is_none || output.status.success(), "the browser: {}", output.status);

@@ -103,7 +103,7 @@ mod tests {
         let path = directory.path().join("trace.html");
         std::fs::write(&path, render(&Failure::default(), &trace) + LIST_ROWS).unwrap();
 
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/browse.sh");
+        let script = "../../scripts/browse.sh";
         let output = Command::new("bash").arg(script).arg(&path).stderr(Stdio::inherit()).output().unwrap();
         // The script has said that there is no browser. `make test-all` requires one.
         if output.status.code() == Some(69) {

@@ -209,12 +209,18 @@ impl Trace {
     }
 }
 
-/// Where failing runs leave their traces: `target/lab` of the workspace, or of `CARGO_TARGET_DIR`.
+/// Where failing runs leave their traces: `lab` in `CARGO_TARGET_DIR`, or else `target/lab` of the tree in which the
+/// program runs. Outside a tree, that is below the working directory.
 pub fn default_folder() -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let workspace = || here.ancestors().nth(2).unwrap_or(here).join("target");
-    target.unwrap_or_else(workspace).join("lab")
+    let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
+    let start = package.or_else(|| std::env::current_dir().ok()).unwrap_or_default();
+    target.unwrap_or_else(|| tree_around(&start).join("target")).join("lab")
+}
+
+/// The top of the tree that contains `start`, or `start` itself outside a tree.
+fn tree_around(start: &Path) -> &Path {
+    start.ancestors().find(|directory| directory.join("labs.toml").is_file()).unwrap_or(start)
 }
 
 fn render(lines: &mut String, event: &TraceEvent) {
@@ -253,6 +259,15 @@ mod tests {
         let send = trace.record(tick, "send", 1, 2, vec![("to", Field::from(3)), ("type", Field::from("vote"))]);
         trace.record(send, "drop", 3, 2, vec![("why", Field::from("a \"cut\"".to_string()))]);
         trace
+    }
+
+    #[test]
+    fn the_tree_is_found_from_a_directory_inside_it() {
+        let tree = tempfile::tempdir().unwrap();
+        let package = tree.path().join("tests/package");
+        fs::write(tree.path().join("labs.toml"), "").unwrap();
+        assert_eq!(tree_around(&package), tree.path());
+        assert_eq!(tree_around(Path::new("/no/tree")), Path::new("/no/tree"));
     }
 
     #[test]

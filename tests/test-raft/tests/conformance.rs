@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use data::cases::{Case, parse};
 
 fn folder(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd-raft").join(name)
+    Path::new("tests/etcd-raft").join(name)
 }
 
 /// Runs all files of a folder, each with a runner of its own. Returns the number of cases.

@@ -20,7 +20,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let arguments = Arguments::from_args();
     let mut trials = Vec::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios"), "", &mut trials)?;
+    collect(Path::new("tests/scenarios"), "", &mut trials)?;
     trials.sort_by(|a, b| a.name().cmp(b.name()));
     Ok(libtest_mimic::run(&arguments, trials).exit_code())
 }

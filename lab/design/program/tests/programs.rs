@@ -17,7 +17,7 @@ use test_design_raft::workload::{ALL_FAULTS, EVERYTHING};
 const ELECTION: &str = "m1_elects_a_leader_raft";
 
 fn python(project: &str, fault: &str) -> String {
-    let here = env!("CARGO_MANIFEST_DIR");
+    let here = env::var("CARGO_MANIFEST_DIR").expect("CARGO_MANIFEST_DIR, which cargo test sets");
     format!("PYTHONPATH=\"{here}/../languages/python\" python3 -B -S \"{here}/tests/faulty.py\" {project} {fault}")
 }
 

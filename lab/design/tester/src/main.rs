@@ -74,7 +74,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    // Without it, traces would go into the tree in which the tester was built.
+    // Without it, traces would go into a tree that happens to contain the working directory.
     let target =
         env::current_dir().unwrap_or_default().join(env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     // SAFETY: no other thread has started.

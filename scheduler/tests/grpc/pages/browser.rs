@@ -26,7 +26,7 @@ pub struct Browser {
 impl Browser {
     /// Opens `url`. `None` if Chromium is missing and `TINYKV_NEED_BROWSER` is not set.
     pub fn open(url: &str) -> Option<Self> {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/browse.sh");
+        let script = "../scripts/browse.sh";
         let mut command = Command::new("bash");
         let mut process =
             command.args([script, "--pipe"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

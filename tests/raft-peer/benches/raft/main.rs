@@ -47,7 +47,9 @@ fn main() {
         .sample_size(SAMPLES)
         .warm_up_time(Duration::from_secs_f64(seconds / 4.0))
         .measurement_time(Duration::from_secs_f64(seconds))
-        .output_directory(&PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("criterion"))
+        .output_directory(
+            &std::env::current_exe().expect("the path of this program").with_file_name("../../tmp/criterion"),
+        )
         .configure_from_args();
 
     let mut report = Report::default();
