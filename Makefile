@@ -142,8 +142,10 @@ playground: setup-rust ## run a simulated cluster in the browser: cut links, cra
 	@bash scripts/playground.sh serve
 
 .PHONY: upgrade
-upgrade: setup-rust ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab)))
+upgrade: setup-rust ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
+	$(call takes,WORK THROUGH RELEASE)
+	@echo "    upgrading your work; the first run compiles the lab's tools" >&2
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: blank
 blank: setup-rust ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
@@ -151,6 +153,7 @@ blank: setup-rust ## write a handout in which only one project's exercises are s
 
 .PHONY: handout
 handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
+	@echo "    writing the handout; the first run compiles the lab's tools, which takes a minute or two" >&2
 	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 # Other tools set SANDBOX in the environment, so only the command line counts.

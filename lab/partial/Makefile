@@ -19,7 +19,7 @@ help: ## list the targets
 
 test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
 	$(call takes,TEST SEED SEEDS DRIVER ENGINE)
-	$(if $(filter rocksdb,$(ENGINE)),$(error ENGINE=rocksdb needs the full handout, which is the last release))
+	$(if $(filter rocksdb,$(ENGINE)),$(info $(call to_continue,THROUGH=full))$(error ENGINE=rocksdb needs the full handout, which is the last release))
 	@bash scripts/setup.sh
 	@test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || echo "    building the lab's tools (first run only)" >&2
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
@@ -58,7 +58,8 @@ shrink: setup ## reduce a failing seed of `make sim` to the faults and operation
 
 .PHONY: upgrade
 upgrade: setup ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab)))
+	@echo "    upgrading your work; the first run compiles the lab's tools" >&2
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: fmt
 fmt: ## format the code
@@ -69,4 +70,4 @@ setup: ## install Rust and a linker on Debian or Ubuntu; each target also instal
 	@bash scripts/setup.sh
 
 .DEFAULT:
-	$(error this release has no target $@. `make` lists its targets; the others in the manual come with later releases)
+	$(error there is no target $@. `make` lists the targets)

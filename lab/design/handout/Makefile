@@ -20,6 +20,8 @@ endif
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
 takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+# A path as one word for the shell, with a leading ~/ expanded.
+quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
 
 .PHONY: help
 help: ## list the targets
@@ -39,6 +41,11 @@ replay-test: ## rerun one graded test with a given seed, and show all its output
 shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7 GIVEN=raft)
 	@$(setup)
 	@SEEDS=$(or $(SEED),$(error SEED is required. A failure prints the whole command)) $(xtask) shrink-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
+
+.PHONY: upgrade
+upgrade: ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
+	@$(setup)
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: fmt
 fmt: ## format the code

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::{
     design::Track,
     error::{Error, Result, at},
+    release,
     tree::root,
 };
 
@@ -188,13 +189,12 @@ impl Labs {
 
     /// The project of either track with this id. Case is ignored, because the chapters write `2AA`.
     pub fn any_project(&self, id: &str) -> Result<&Project> {
-        if self.later.iter().any(|later| later.eq_ignore_ascii_case(id)) {
-            return Err(Error::Usage(format!("project {id} comes with a later release; see docs/lab/upgrading.md")));
-        }
         let known = || self.all().map(|project| project.id.clone()).collect();
-        self.all()
-            .find(|project| project.id.eq_ignore_ascii_case(id))
-            .ok_or_else(|| Error::UnknownProject { id: id.to_owned(), known: known() })
+        let missing = || match release::how_to_continue(Some(id)).filter(|_| release::is_later(id)) {
+            Some(advice) => Error::Usage(format!("project {id} comes with a later release\n{advice}")),
+            None => Error::UnknownProject { id: id.to_owned(), known: known() },
+        };
+        self.all().find(|project| project.id.eq_ignore_ascii_case(id)).ok_or_else(missing)
     }
 
     /// The project of a graded test.

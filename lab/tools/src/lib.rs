@@ -19,6 +19,7 @@ mod markers;
 mod mutation;
 #[cfg(feature = "full")]
 mod plain;
+mod release;
 #[cfg(feature = "full")]
 mod sandbox;
 #[cfg(feature = "full")]
@@ -71,11 +72,22 @@ pub enum Command {
         #[arg(long, default_value_t = 1)]
         step: usize,
     },
-    /// Bring a student's tree up to this release of the handout, and keep all work in it.
+    /// [`Self::UpgradeTo`] without a choice of release.
     #[cfg(feature = "guided")]
+    #[command(skip)]
     Upgrade {
         /// The student's tree, which has an earlier release.
         work: std::path::PathBuf,
+    },
+    /// Bring a student's tree up to this release, and keep all work in it. The repository generates the next release.
+    #[cfg(feature = "guided")]
+    #[command(name = "upgrade")]
+    #[non_exhaustive]
+    UpgradeTo {
+        /// The student's tree, which has an earlier release.
+        work: std::path::PathBuf,
+        #[command(flatten)]
+        choice: upgrade::Choice,
     },
     #[cfg(feature = "full")]
     #[command(flatten)]
@@ -91,7 +103,9 @@ pub fn run(command: Command) -> error::Result<()> {
         #[cfg(feature = "guided")]
         Command::Hint { exercise, step } => hints::show(&exercise, step),
         #[cfg(feature = "guided")]
-        Command::Upgrade { work } => upgrade::run(tree::root(), &work).map(|report| print!("{report}")),
+        Command::Upgrade { work } => upgrade::command(&work, &upgrade::Choice::default()),
+        #[cfg(feature = "guided")]
+        Command::UpgradeTo { work, choice } => upgrade::command(&work, &choice),
         #[cfg(feature = "full")]
         Command::Task(command) => tasks::run(command),
     }

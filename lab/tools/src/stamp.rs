@@ -1,4 +1,4 @@
-//! The stamp of a guided handout: which release it is, and which files it came with.
+//! The stamp of a handout: which release it is, and which files it came with.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -9,8 +9,11 @@ use crate::{
     markers, tree,
 };
 
-/// Where a handout has its stamp.
+/// Where a guided handout has its stamp.
 pub const FILE: &str = "lab/release.json";
+
+/// Where a design handout has its stamp. The grader takes the edition of a submission's exercises from [`FILE`].
+pub const DESIGN_FILE: &str = "lab/design/stamp.json";
 
 /// The edition of this tree's given code. Exercises written for one edition may not compile in another.
 pub const EDITION: u32 = 2;
@@ -22,6 +25,9 @@ pub struct Stamp {
     pub edition: u32,
     /// The last project of a partial handout.
     pub through: Option<String>,
+    /// The number of a design handout's release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub design: Option<usize>,
     /// The [`digest`] of each file.
     pub files: BTreeMap<String, String>,
 }
@@ -29,7 +35,7 @@ pub struct Stamp {
 impl Stamp {
     /// The stamp of the tree in `root`, if it has one.
     pub fn read(root: &Path) -> Result<Option<Self>> {
-        let path = root.join(FILE);
+        let path = root.join(if root.join(FILE).exists() { FILE } else { DESIGN_FILE });
         let invalid = |why| Error::Usage(format!("{} is invalid ({why}); restore it from its handout", path.display()));
         let Some(json) = tree::read_if_present(&path)? else { return Ok(None) };
         let stamp: Self = serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))?;
@@ -39,16 +45,38 @@ impl Stamp {
         }
     }
 
-    /// Stamps the handout that was just written to `out`.
+    /// Stamps the guided handout that was just written to `out`.
     #[cfg(feature = "full")]
     pub fn write(out: &Path, through: Option<&str>) -> Result<()> {
-        let mut stamp = Self { edition: EDITION, through: through.map(str::to_owned), files: BTreeMap::new() };
+        Self { edition: EDITION, through: through.map(str::to_owned), design: None, files: BTreeMap::new() }.save(out)
+    }
+
+    /// Stamps the design handout that was just written to `out`.
+    #[cfg(feature = "full")]
+    pub fn write_design(out: &Path, release: usize) -> Result<()> {
+        Self { edition: EDITION, through: None, design: Some(release), files: BTreeMap::new() }.save(out)
+    }
+
+    #[cfg(feature = "full")]
+    fn save(mut self, out: &Path) -> Result<()> {
         for name in tree::walk(out)? {
             let contents = fs::read(out.join(&name)).map_err(crate::error::at(out.join(&name)))?;
-            stamp.files.insert(name.clone(), digest(&skeleton(&name, &contents)));
+            self.files.insert(name.clone(), digest(&skeleton(&name, &contents)));
         }
-        let json = serde_json::to_string_pretty(&stamp).expect("invariant: strings can be serialised");
-        tree::write(&out.join(FILE), &(json + "\n"))
+        let json = serde_json::to_string_pretty(&self).expect("invariant: strings can be serialised");
+        tree::write(&out.join(self.file()), &(json + "\n"))
+    }
+
+    /// Its path in the handout.
+    pub fn file(&self) -> &'static str {
+        if self.design.is_some() { DESIGN_FILE } else { FILE }
+    }
+
+    /// Whether its release comes before another of the same track.
+    pub fn precedes(&self, other: &Self) -> bool {
+        // Project ids sort in the order of the course.
+        self.design < other.design
+            || self.through.as_ref().is_some_and(|id| other.through.as_ref().is_none_or(|last| last > id))
     }
 
     /// Whether a file was handed out with this [`skeleton`].
@@ -58,7 +86,11 @@ impl Stamp {
 
     /// The release in words.
     pub fn title(&self) -> String {
-        self.through.as_ref().map_or("the full handout".to_owned(), |id| format!("the release through project {id}"))
+        match (self.design, &self.through) {
+            (Some(number), _) => format!("release {number} of the design track"),
+            (None, Some(id)) => format!("the release through project {id}"),
+            (None, None) => "the full handout".to_owned(),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Makes a part of the tree stand on its own, for a handout: nothing in it may refer to a file that was left out.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
     error::{Error, Result, at},
@@ -90,6 +90,21 @@ pub fn without_dead_links(name: &str, page: &str, exists: impl Fn(&str) -> bool)
         }
     }
     done + rest
+}
+
+/// The paths, from the top of the tree, that the page `name` links to.
+pub(crate) fn links(name: &str, page: &str) -> impl Iterator<Item = String> {
+    page.split("](").skip(1).filter_map(|link| link.split([')', '#']).next()).map(move |file| resolve(name, file))
+}
+
+/// Adds links to the READMEs of a handout's crates to its own README.
+pub(crate) fn link_crates(texts: &mut BTreeMap<String, String>) {
+    let crates = texts.keys().filter_map(|name| name.strip_suffix("/Cargo.toml"));
+    let described = crates.filter(|path| texts.contains_key(&format!("{path}/README.md")));
+    let links: String = described.map(|path| format!("- [{path}]({path}/README.md)\n")).collect();
+    if let Some(readme) = texts.get_mut("README.md").filter(|_| !links.is_empty()) {
+        *readme += &format!("\n## Introductions to the crates\n\n{links}");
+    }
 }
 
 /// The path, from the top of the tree, of a file that the page `name` links to.

@@ -1,6 +1,6 @@
 //! The instructors' commands. Partial handouts and those of the design track do not have them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
 
@@ -137,11 +137,13 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, no_hints, out } => {
-            handout::run_for_project(&project, and_later, &out, !no_hints)
+            handout::run_for_project(&project, and_later, &out, !no_hints).map(|()| print_next(&out, "progress"))
         }
         Command::Handout { track, through, release, language, no_hints, out } => {
             let refuse = |reason: &str| Err(Error::Usage(reason.to_owned()));
-            match (track, design::language::Language::named(&language)?) {
+            let language = design::language::Language::named(&language)?;
+            let first_target = if language.is_some() { "test-design-rpc" } else { "progress" };
+            match (track, language) {
                 (Track::Guided, Some(_)) => refuse("LANGUAGE needs TRACK=design; the guided track is in Rust"),
                 (Track::Guided, None) if release.is_some() => {
                     refuse("RELEASE needs TRACK=design; the guided track takes THROUGH")
@@ -155,7 +157,9 @@ pub fn run(command: Command) -> Result<()> {
                     refuse("omit RELEASE, THROUGH and HINTS: this language has one handout, with RPC and Raft")
                 }
                 (Track::Design, Some(language)) => design::language_handout::run(&out, &language),
-            }
+            }?;
+            print_next(&out, first_target);
+            Ok(())
         }
         Command::Grade { submission, class, selection, out } => match class {
             true => grade::class::all(&submission, &selection, &out).map(drop),
@@ -175,4 +179,9 @@ pub fn run(command: Command) -> Result<()> {
         #[cfg(feature = "upkeep")]
         Command::CheckMutation(options) => mutation::check(&options),
     }
+}
+
+/// Prints the first command to run in a new handout.
+fn print_next(out: &Path, target: &str) {
+    println!("Next: cd {} && make {target}", crate::release::quoted(out));
 }

@@ -12,8 +12,10 @@ use super::{DIRECTORY, Solution, Track, track::Release};
 use crate::{
     error::{Error, Result, at},
     grade::given,
-    handout::{conditions, manifests, workflow},
+    handout::{conditions, later, manifests, workflow},
+    release::design_argument,
     snapshot::Snapshot,
+    stamp::Stamp,
     subset, tree,
 };
 
@@ -32,14 +34,27 @@ const TRIMMED: [&str; 7] = [
 ];
 
 /// The features of those crates whose code is removed.
-const FEATURES_OFF: [&str; 7] = ["full", "grpc", "grpc-client", "grpc-server", "guided", "tester", "upkeep"];
+const FEATURES_OFF: [&str; 6] = ["full", "grpc", "grpc-client", "grpc-server", "tester", "upkeep"];
+
+/// The feature with the students' commands.
+const FEATURE_ON: &str = "guided";
+
+/// The rules that the Makefile includes once they are released.
+const CLUSTER_TARGETS: &str = "lab/design/cluster/targets.mk";
 
 /// Text by path.
 type Files = BTreeMap<String, String>;
 
 /// Writes release number `release`, counted from 1, into the directory `out`, which must be new or empty.
-/// Returns the number of lines in all its text files.
+/// Returns the number of lines in its text files, without the records of the given code.
 pub fn run(out: &Path, release: usize) -> Result<usize> {
+    let (lines, summary) = generate(out, release)?;
+    println!("{summary}");
+    Ok(lines)
+}
+
+/// Like [`run`], but returns the summary instead of printing it.
+pub fn generate(out: &Path, release: usize) -> Result<(usize, String)> {
     let track = Track::load()?;
     let snapshot = files(&track, release)?;
     let files = &snapshot.texts;
@@ -56,13 +71,14 @@ pub fn run(out: &Path, release: usize) -> Result<usize> {
         projects.iter().filter_map(|it| Some(format!("{}/src/", it.solution.as_ref()?))).collect();
     given::record_files(out, files.keys().filter(|name| !sources.iter().any(|source| name.starts_with(source))))?;
     workflow::write(out, &projects, workflow::RUST_CACHE)?;
+    Stamp::write_design(out, release)?;
 
     let ids: Vec<&str> = projects.iter().map(|project| project.id.as_str()).collect();
-    let written = files.keys().map(String::as_str).chain([given::FILE]).chain(workflow::FILES);
+    let written = files.keys().map(String::as_str).chain(workflow::FILES);
     let count = |name| fs::read_to_string(out.join(name)).map(|text| text.lines().count()).map_err(at(name));
     let lines = written.map(count).sum::<Result<usize>>()?;
-    println!("{}: release {release} of {}, {lines} lines: {}", out.display(), track.releases.len(), ids.join(", "));
-    Ok(lines)
+    let releases = track.releases.len();
+    Ok((lines, format!("{}: release {release} of {releases}, {lines} lines: {}", out.display(), ids.join(", "))))
 }
 
 /// The files that `track.toml` selects for a release, with those of `handout/` on top.
@@ -84,12 +100,35 @@ fn select(track: &Track, release: usize) -> Result<Snapshot> {
     Ok(snapshot)
 }
 
+/// Writes the handout's `track.toml`, and tells it and the Makefile what the releases after this one add.
+fn announce_later(track: &Track, release: usize, snapshot: &mut Snapshot) -> Result<()> {
+    let later_release = |name: &str| {
+        let index = track.releases.iter().position(|it| it.files.iter().any(|prefix| name.starts_with(prefix)))?;
+        (index >= release).then_some(index + 1)
+    };
+    let mut list = format!("# The projects' directories, in all releases.\nprojects = {:?}\n", track.projects);
+    list += "\n# The release of each project that this one lacks.\n[later]\n";
+    let mut targets = Vec::new();
+    for project in track.projects()? {
+        if let Some(number) = later_release(&format!("{DIRECTORY}{}/project.toml", project.suffix())) {
+            list += &format!("{} = {number}\n", project.id);
+            targets.push((project.make_target(), design_argument(number)));
+        }
+    }
+    if let Some(number) = later_release(CLUSTER_TARGETS) {
+        let rules = fs::read_to_string(tree::root().join(CLUSTER_TARGETS)).map_err(at(CLUSTER_TARGETS))?;
+        targets.extend(later::targets(&rules).map(|target| (target.to_owned(), design_argument(number))));
+    }
+    snapshot.texts.insert(format!("{DIRECTORY}track.toml"), list);
+    snapshot.edit("Makefile", |makefile| Ok(later::with_rules(makefile, &targets)))
+}
+
 /// The files of a release.
 pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
     let mut snapshot = select(track, release)?;
+    announce_later(track, release, &mut snapshot)?;
     let files = &mut snapshot.texts;
-    let projects = format!("# The projects' directories, in all releases.\nprojects = {:?}\n", track.projects);
-    files.insert(format!("{DIRECTORY}track.toml"), projects);
+    subset::link_crates(files);
     for package in track.projects()?.into_iter().filter_map(|project| project.solution) {
         if files.contains_key(&format!("{package}/Cargo.toml")) {
             files.retain(|name, _| !name.starts_with(&format!("{package}/src/")));
@@ -101,7 +140,7 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
     let off = FEATURES_OFF.map(str::to_owned);
     for (name, text) in files.iter_mut().filter(|(name, _)| TRIMMED.iter().any(|it| name.starts_with(it))) {
         if name.ends_with("Cargo.toml") {
-            *text = trimmed_manifest(text);
+            *text = manifests::with_one_feature(name, text, FEATURE_ON)?;
         } else if name.ends_with(".rs") {
             // This track needs parts of sim-kit that the guided track's core does not.
             let code = text.replace("#[cfg(not(core_only))]\n", "");
@@ -126,21 +165,6 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
 fn as_given_code(code: &str) -> String {
     let code = code.split("\n#[cfg(test)]\nmod tests {\n").next().unwrap_or(code);
     code.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("// lab:")).collect()
-}
-
-/// A manifest without optional dependencies and dev-dependencies, whose features are empty and off.
-fn trimmed_manifest(text: &str) -> String {
-    let (mut kept, mut table) = (String::new(), "");
-    for line in text.split_inclusive('\n') {
-        table = if line.starts_with('[') { line.trim_end() } else { table };
-        match (table, line.split_once(" = ")) {
-            ("[features]", Some((feature, _))) => kept.extend([feature, " = []\n"]),
-            ("[dev-dependencies]", _) => {}
-            _ if line.contains("optional = true") => {}
-            _ => kept.push_str(line),
-        }
-    }
-    kept
 }
 
 /// The workspace's `Cargo.toml`, with only the members, dependencies and profiles that these files need.

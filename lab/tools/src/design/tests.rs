@@ -7,7 +7,14 @@ use std::{
 };
 
 use super::{Solution, Track, handout, language::Language};
-use crate::{error::Error, grade::layers, handout::threes_of, labs::Labs, snapshot::Snapshot, tree};
+use crate::{
+    error::Error,
+    grade::layers,
+    handout::{inspect, threes_of},
+    labs::Labs,
+    snapshot::Snapshot,
+    tree,
+};
 
 fn rejection(code: &str) -> Option<String> {
     Solution([("src/lib.rs".to_owned(), code.to_owned())].into()).rejection()
@@ -85,6 +92,21 @@ fn each_part_comes_with_its_release_and_stays() {
     }
     let track = Track::load().unwrap();
     assert!(handout::files(&track, 0).is_err() && handout::files(&track, RELEASES.len() + 1).is_err());
+}
+
+#[test]
+fn every_page_is_reachable_and_has_its_definitions() {
+    for (number, release) in (1..).zip(RELEASES.iter()) {
+        assert_eq!(inspect::page_problems(release), [].into(), "release {number}");
+    }
+}
+
+#[test]
+fn only_a_target_of_a_later_release_prints_the_upgrade() {
+    let release_for = |target| inspect::release_for(&RELEASES[0], target).unwrap_or_default();
+    let targets = ["test-design-store", "test-design-stack", "my-cluster", "test-design-rpc", "my-clutser"];
+    assert_eq!(targets.map(release_for), ["RELEASE=2", "RELEASE=3", "RELEASE=3", "", ""]);
+    assert_eq!(inspect::release_for(&RELEASES[1], "test-design-store"), None);
 }
 
 /// A later release therefore changes none of a student's files.

@@ -1,5 +1,7 @@
 //! `lab/design/track.toml`, and the `project.toml` of each design project that this tree has.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 
 use crate::{
@@ -17,6 +19,9 @@ pub const DIRECTORY: &str = "lab/design/";
 pub struct Track {
     /// The projects' directories.
     pub projects: Vec<String>,
+    /// In a handout, the release of each project that it lacks. The module `release` reads it.
+    #[serde(default, rename = "later")]
+    _later: BTreeMap<String, usize>,
     /// What is never handed out.
     #[serde(default)]
     pub withheld: Vec<String>,

@@ -10,11 +10,9 @@ use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
     markers::{Marked, Markers, Region, regions_in, tag_of},
+    release::FULL,
     tree, upgrade,
 };
-
-/// The name of the last release.
-const FULL: &str = "full";
 
 /// The other commands of a partial handout, each with the project after which it must work.
 const TOOLS: [(&str, &str); 5] = [

@@ -94,6 +94,26 @@ pub fn package(
     Ok(manifest.to_string())
 }
 
+/// A manifest without dev-dependencies, in which all features but `on` are empty, and their dependencies removed.
+pub fn with_one_feature(name: &str, text: &str, on: &str) -> Result<String> {
+    let (mut manifest, mut enabled) = (parse(name, text)?, String::new());
+    for (feature, list) in table(manifest.as_item_mut(), &["features"]).into_iter().flat_map(|it| it.iter_mut()) {
+        retain_strings(list, |entry| feature.get() == on || feature.get() == "default" && entry == on);
+        enabled += &list.to_string();
+    }
+    let is_enabled =
+        |package: &str| [format!("dep:{package}\""), format!("\"{package}/")].iter().any(|it| enabled.contains(it));
+    let prune = |parent: &mut Item| {
+        retain(parent, &[], |key, _| key != "dev-dependencies");
+        for kind in DEPENDENCIES {
+            retain(parent, &[kind], |package, it| it.get("optional").is_none() || is_enabled(package));
+        }
+    };
+    table(manifest.as_item_mut(), &["target"]).into_iter().flat_map(|it| it.iter_mut()).for_each(|(_, it)| prune(it));
+    prune(manifest.as_item_mut());
+    Ok(manifest.to_string())
+}
+
 /// The workspace's manifest with only the members among `files`, the `used` dependencies and these `profiles`.
 pub fn workspace(files: &Texts, used: &BTreeSet<String>, profiles: &[&String]) -> Result<String> {
     let mut manifest = parse("Cargo.toml", &files["Cargo.toml"])?;

@@ -7,6 +7,7 @@
 //! | `partial.rs` | the files of a partial handout |
 //! | `conditions.rs`, `modules.rs`, `ungraded.rs` | remove marked code, later modules and ungraded tests from it |
 //! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
+//! | `later.rs` | the Makefile's rules for the targets of later releases |
 //! | `workflow.rs` | the workflow for GitHub Actions |
 //! | `check.rs` | `make check-handouts` |
 //!
@@ -15,6 +16,9 @@
 pub mod check;
 pub mod conditions;
 mod cuts;
+#[cfg(test)]
+pub mod inspect;
+pub mod later;
 pub mod manifests;
 mod modules;
 pub mod partial;
@@ -36,6 +40,7 @@ use crate::{
     hints,
     labs::{Labs, Project},
     markers::{Markers, Region, blank, tag_of},
+    release::FULL,
     snapshot::Snapshot,
     stamp::Stamp,
     subset, tree,
@@ -70,7 +75,14 @@ impl Size {
 
 /// Writes the full handout, or the release `through` a project, into the directory `out`, which must be new or empty.
 pub fn run(out: &Path, through: Option<&str>, with_hints: bool) -> Result<Size> {
-    let labs = load(with_hints)?;
+    let (size, summary) = generate(out, through, with_hints)?;
+    println!("{summary}");
+    Ok(size)
+}
+
+/// Like [`run`], but returns the summary instead of printing it.
+pub fn generate(out: &Path, through: Option<&str>, with_hints: bool) -> Result<(Size, String)> {
+    let (labs, through) = (load(with_hints)?, through.filter(|it| !it.eq_ignore_ascii_case(FULL)));
     write(&labs, &labs.projects, through.map(|it| partial::projects(&labs, it)).transpose()?, out)
 }
 
@@ -79,7 +91,8 @@ pub fn run_for_project(id: &str, and_later: bool, out: &Path, with_hints: bool) 
     let labs = load(with_hints)?;
     labs.project(id)?;
     let first = labs.projects.iter().position(|project| project.id == id).unwrap_or_default();
-    write(&labs, if and_later { &labs.projects[first..] } else { &labs.projects[first..=first] }, None, out).map(drop)
+    let blank = if and_later { &labs.projects[first..] } else { &labs.projects[first..=first] };
+    write(&labs, blank, None, out).map(|(_, summary)| println!("{summary}"))
 }
 
 fn load(with_hints: bool) -> Result<Labs> {
@@ -89,7 +102,7 @@ fn load(with_hints: bool) -> Result<Labs> {
 }
 
 /// Writes a handout in which the exercises of `blank` are stubs. A partial one has only the projects of `release`.
-fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path) -> Result<Size> {
+fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path) -> Result<(Size, String)> {
     subset::must_be_empty(out)?;
     let (files, markers) = with_stubs(labs, blank, release)?;
     files.write(out)?;
@@ -107,9 +120,8 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
     let tags: Vec<String> = projects.iter().map(tag_of).collect();
     let stubs = markers.regions().filter(|region| tags.contains(&region.tag)).count();
     let size = Size::of(&Snapshot::read(out, tree::walk(out)?)?);
-    println!("{}: {stubs} exercises to write, in {}", out.display(), tags.join(", "));
-    println!("{} lines of Rust with tests and tools, and {} generated lines", size.written, size.generated);
-    Ok(size)
+    let lines = format!("{} lines of Rust with tests and tools, and {} generated lines", size.written, size.generated);
+    Ok((size, format!("{}: {stubs} exercises to write, in {}\n{lines}", out.display(), tags.join(", "))))
 }
 
 /// The files of such a handout, before formatting, and their exercises.
@@ -126,28 +138,37 @@ fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>) -> Re
 
 /// The files of the full handout or of a release, with the solution still in the exercises.
 pub fn with_solution(labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
+    cut_to_release(without_withheld(labs)?, labs, release)
+}
+
+/// The tree without the files and words that `labs.toml` withholds.
+fn without_withheld(labs: &Labs) -> Result<Snapshot> {
     let (mut files, words) = (Snapshot::of_tree()?, &labs.handout.words);
     files.retain(|name| !subset::is_listed(&labs.handout.files, name));
     if let Some(readme) = files.texts.remove(README) {
         files.texts.insert("README.md".to_owned(), readme.replace("](../", "]("));
     }
     files.edit("Cargo.toml", |text| Ok(without_design_track(text)))?;
-    files.edit(".gitignore", |text| {
-        Ok(text.split_inclusive('\n').filter(|line| words.iter().all(|word| !line.contains(word))).collect())
-    })?;
+    files.edit(".gitignore", |text| Ok(text.split_inclusive('\n').filter(|line| !mentions(line, words)).collect()))?;
     files.edit("tests/tiers.toml", |text| {
         // A line of an array goes alone, without the table around it.
-        let is_named = |line: &&str| line.starts_with("    \"") && words.iter().any(|it| line.contains(it));
+        let is_named = |line: &&str| line.starts_with("    \"") && mentions(line, words);
         Ok(without_words(&text.split_inclusive('\n').filter(|line| !is_named(line)).collect::<String>(), words))
     })?;
     for (_, text) in files.texts.iter_mut().filter(|(name, _)| name.ends_with(".md") || *name == "Makefile") {
         // Two targets of both tracks take this variable of the design track.
         *text = without_words(text, words).replace(" GIVEN=raft", "");
     }
+    Ok(files)
+}
+
+/// Reduces those files to a release, if one is given, and removes the references to all that is left out.
+fn cut_to_release(mut files: Snapshot, labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
     if let Some(projects) = release {
         partial::reduce(&mut files, labs, projects)?;
     }
     files.retain(|name| !name.starts_with(partial::DIRECTORY));
+    subset::link_crates(&mut files.texts);
     let paths: BTreeSet<_> = files.names().flat_map(|name| Path::new(name).ancestors()).map(Path::to_owned).collect();
     let exists = |name: &str| paths.contains(Path::new(name));
     for (name, text) in &mut files.texts {
@@ -167,10 +188,21 @@ fn without_design_track(manifest: &str) -> String {
     without_words(&lines, &["[profile.design".to_owned()])
 }
 
+/// Whether the text has one of the words as a whole name. Where a word begins or ends with punctuation, as
+/// `test-design-` does, the name may go on.
+fn mentions(text: &str, words: &[String]) -> bool {
+    let in_name = |it: char| it.is_alphanumeric() || it == '-' || it == '_';
+    words.iter().filter(|word| text.contains(*word)).flat_map(|word| text.match_indices(word)).any(|(start, word)| {
+        let begins_earlier = word.starts_with(char::is_alphanumeric) && text[..start].ends_with(in_name);
+        let ends_later = word.ends_with(char::is_alphanumeric) && text[start + word.len()..].starts_with(in_name);
+        !begins_earlier && !ends_later
+    })
+}
+
 /// The text without paragraphs that have one of the words in them. Of a table only the rows go, and of a bulleted list
 /// only the items, each with all its lines.
 fn without_words(text: &str, words: &[String]) -> String {
-    let is_told = |part: &str| words.iter().all(|word| !part.contains(word.as_str()));
+    let is_told = |part: &str| !mentions(part, words);
     let mut paragraphs = Vec::new();
     for paragraph in text.split("\n\n") {
         if paragraph.trim_start().starts_with('|') {

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-use super::{manifests, modules::Modules, ungraded, without_words};
+use super::{later, manifests, modules::Modules, ungraded, without_words};
 use crate::{
     error::{Error, Result},
     labs::{Labs, Project},
+    release::{FULL, guided_argument},
     snapshot::Snapshot,
     subset, tree,
 };
@@ -47,6 +48,17 @@ impl Releases {
         projects.iter().filter_map(|project| self.project.get(&project.id))
     }
 
+    /// The targets of these projects and then of the full handout, each with the argument that selects its release.
+    fn later_targets(&self, projects: &[Project], full_makefile: &str) -> Vec<(String, String)> {
+        let mut targets = Vec::new();
+        for project in projects {
+            let added = self.project.get(&project.id).into_iter().flat_map(|it| it.targets.clone());
+            targets.extend(added.chain([project.make_target()]).map(|it| (it, guided_argument(&project.id))));
+        }
+        targets.extend(later::targets(full_makefile).map(|it| (it.to_owned(), guided_argument(FULL))));
+        targets
+    }
+
     /// Whether these projects have a file, if a list decides that. The longest prefix wins.
     fn includes(&self, projects: &[Project], name: &str) -> Option<bool> {
         let lists = self.project.iter().map(|(id, it)| (&it.files, projects.iter().any(|project| project.id == *id)));
@@ -69,13 +81,14 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     let (releases, later) = (Releases::load()?, &labs.projects[projects.len()..]);
     let targets: Vec<_> = releases.of(later).flat_map(|it| &it.targets).map(|it| format!(".PHONY: {it}\n")).collect();
     let makefile = without_words(files.text(&format!("{DIRECTORY}Makefile"))?, &targets);
+    let makefile = later::with_rules(&makefile, &releases.later_targets(later, files.text("Makefile")?));
     let ids: Vec<String> = projects.iter().map(|project| project.id.to_uppercase()).collect();
     let readme = files.text(&format!("{DIRECTORY}README.md"))?.replace("](../../", "](");
     files.texts.insert("Makefile".to_owned(), makefile);
     files.texts.insert("README.md".to_owned(), readme.replace("{projects}", &ids.join(", ")));
     files.edit("labs.toml", |text| manifests::labs(text, later))?;
     files.edit(".cargo/config.toml", |text| {
-        Ok(without_words(&text.replace(" --features upkeep", ""), &["ROCKSDB".to_owned()]))
+        Ok(without_words(&text.replace(" --features upkeep", ""), &["ROCKSDB_".to_owned()]))
     })?;
 
     let types = ungraded::types(files.texts.iter().filter(|(name, _)| name.ends_with(".rs")).map(|(_, code)| code));
@@ -120,8 +133,5 @@ fn is_target(path: &str, projects: &[Project]) -> bool {
 /// The files below `directory` that the chosen pages link to.
 fn linked(files: &Snapshot, directory: &str, is_chosen: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let pages = files.texts.iter().filter(|(name, _)| name.ends_with(".md") && is_chosen(name));
-    let targets = pages.flat_map(|(name, page)| {
-        page.split("](").skip(1).filter_map(|link| link.split([')', '#']).next()).map(|it| subset::resolve(name, it))
-    });
-    targets.filter(|name| name.starts_with(directory)).collect()
+    pages.flat_map(|(name, page)| subset::links(name, page)).filter(|name| name.starts_with(directory)).collect()
 }

@@ -16,6 +16,41 @@ fn a_wrapped_list_item_is_dropped_whole_and_the_other_items_stay() {
 }
 
 #[test]
+fn a_word_matches_only_a_whole_name() {
+    let words = ["grading.md", "make dist", "test-design-"].map(str::to_owned);
+    for text in ["upgrading.md, [a](lab/grading.md#b)", "`make dist`", "make test-design-rpc"] {
+        assert!(mentions(text, &words), "{text}");
+    }
+    for text in ["upgrading.md", "auto-grading.md", "make distinct"] {
+        assert!(!mentions(text, &words), "{text}");
+    }
+}
+
+/// `make blank` has the pages of the full handout.
+#[test]
+fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targets() {
+    let labs = Labs::load().unwrap();
+    let mut files = without_withheld(&labs).unwrap();
+    // Reducing the code would take seconds for each release.
+    files.retain(|name| !name.ends_with(".rs") && !name.contains("/Cargo.") || has_readme(name));
+    let mut problems = inspect::page_problems(&cut_to_release(files.clone(), &labs, None).unwrap());
+    for (index, project) in labs.projects.iter().enumerate() {
+        let release = cut_to_release(files.clone(), &labs, Some(&labs.projects[..=index])).unwrap();
+        problems.extend(inspect::page_problems(&release).iter().map(|it| format!("through {}: {it}", project.id)));
+        if index == 0 {
+            let targets = ["test-project2ab", "playground", "cluster", "test-project1", "fmt", "clutser"];
+            let releases = targets.map(|target| inspect::release_for(&release, target).unwrap_or_default());
+            assert_eq!(releases, ["THROUGH=2a", "THROUGH=2b", "THROUGH=full", "", "", ""]);
+        }
+    }
+    assert!(problems.is_empty(), "{problems:#?}");
+}
+
+fn has_readme(manifest: &str) -> bool {
+    manifest.strip_suffix("Cargo.toml").is_some_and(|path| tree::root().join(path).join("README.md").exists())
+}
+
+#[test]
 fn three_lines_of_a_piece_are_found_in_a_patch_too() {
     let piece = "let first = something_long();\nlet second = something_long();\nlet third = something_long();";
     let patch = "     fn x() {\n-        let first = something_long();\n-        let second = something_long();\n-        // Why.\n-        let third = something_long();\n }\n";

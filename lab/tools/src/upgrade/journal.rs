@@ -90,7 +90,9 @@ impl<'a> Journal<'a> {
         let (backups, kept) = (backups(pending.number), kept(pending.number));
         // Kept files come first and the stamp last, so a tree with the new stamp is complete even if the list is lost.
         let mut changes = Vec::from_iter(&pending.changes);
-        changes.sort_by_key(|(name, _)| (*name == stamp::FILE, !name.starts_with(&kept)));
+        changes.sort_by_key(|(name, _)| {
+            ([stamp::FILE, stamp::DESIGN_FILE].contains(&name.as_str()), !name.starts_with(&kept))
+        });
         for (name, is_removed) in changes {
             let (file, new) = (self.work.join(name), staged.join(name));
             let is_done = if *is_removed { !file.exists() } else { !new.exists() };

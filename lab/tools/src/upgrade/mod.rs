@@ -1,8 +1,10 @@
-//! `make upgrade WORK=dir`: brings a student's tree up to this release, in place.
+//! `make upgrade WORK=dir`: brings a student's tree of either track up to a later release, in place.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `origin.rs` | which files the student was given, and their original text |
+//! | `unstamped.rs` | the same for a design handout without a stamp |
+//! | `generate.rs` | in the repository, generates the release first |
 //! | `plan.rs` | the new contents of each file |
 //! | `merge.rs` | the three-way merge |
 //! | `imports.rs` | the merge of imports |
@@ -11,6 +13,8 @@
 //! Invariants: no file changes before it has a backup, an edit that is not carried over is reported, and the
 //! student's git repository is only read. Only a stamp tells given text from a student's, so a tree must have one.
 
+#[cfg(feature = "full")]
+mod generate;
 mod imports;
 mod journal;
 mod merge;
@@ -18,42 +22,73 @@ mod origin;
 mod plan;
 #[cfg(all(test, feature = "full"))]
 mod tests;
+#[cfg(all(test, feature = "full"))]
+mod track_tests;
+mod unstamped;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use self::{journal::Journal, origin::Origin};
 use crate::{
     design,
     error::{Error, Result, at},
     stamp::{self, Stamp},
+    tree,
 };
 
 /// The remedy for a tree of another edition, whose exercises have other names and contracts.
 const STAY: &str = "keep working in it, and ask your instructor for a handout of its edition";
 
+/// The remedy for a command in the wrong directory.
+const USAGE: &str = "run `make upgrade` in the new release or in the tinykv-rs repository, with WORK set to the \
+                     directory that has your work";
+
+/// The release that the repository generates; by default, the next one.
+#[derive(clap::Args, Default)]
+#[non_exhaustive]
+pub struct Choice {
+    /// The guided track's release: a project, a group such as `2a`, or `full` (default: the next chapter).
+    #[arg(long, value_name = "PROJECT")]
+    through: Option<String>,
+    /// The design track's release (default: the next).
+    #[arg(long)]
+    release: Option<usize>,
+}
+
+impl Choice {
+    fn is_empty(&self) -> bool {
+        self.through.is_none() && self.release.is_none()
+    }
+}
+
+/// Upgrades the tree in `work` from this tree, which is a handout or the repository, and prints the report.
+pub fn command(work: &Path, choice: &Choice) -> Result<()> {
+    let print = |report| println!("{report}Next: cd {} && make progress", crate::release::quoted(work));
+    #[cfg(feature = "full")]
+    if tree::root().join(crate::handout::partial::DIRECTORY).exists() {
+        return generate::run(work, choice).map(print);
+    }
+    if !choice.is_empty() {
+        return Err(Error::Usage("omit THROUGH and RELEASE: only the tinykv-rs repository generates releases".into()));
+    }
+    run(tree::root(), work).map(print)
+}
+
 /// Upgrades the tree in `work` to the handout in `release`, and returns the report.
 pub fn run(release: &Path, work: &Path) -> Result<String> {
-    let (release, work) = (&release.canonicalize().map_err(at(release))?, &work.canonicalize().map_err(at(work))?);
-    let refuse = |why: String| {
-        let remedy = "run `make upgrade` in the new release, with WORK set to the directory that has your work";
-        Err(Error::Usage(format!("{why}; {remedy}")))
-    };
+    let work = &find_work(release, work)?;
+    let refuse = |why: String| Err(Error::Usage(format!("{why}; {USAGE}")));
     let Some(new) = Stamp::read(release)? else { return refuse(format!("{} is not a handout", release.display())) };
-    if release == work {
-        return refuse("WORK is this directory".to_owned());
-    }
-    if !work.join("labs.toml").is_file() || work.join(design::DIRECTORY).exists() {
-        return refuse(format!("{} is not a handout of the guided track", work.display()));
+    if is_design(work) != new.design.is_some() {
+        let (theirs, ours) = if is_design(work) { ("design", "guided") } else { ("guided", "design") };
+        return Err(Error::Usage(format!(
+            "{} is of the {theirs} track, but this release is of the {ours} track; use a release of the {theirs} track",
+            work.display()
+        )));
     }
     let journal = Journal::lock(work)?;
     let resumed = journal.apply()?;
-    let Some(old) = Stamp::read(work)? else {
-        return Err(Error::Usage(format!(
-            "{} has no {}, so nothing was changed; if your handout had that file, restore it; if not, {STAY}",
-            work.display(),
-            stamp::FILE
-        )));
-    };
+    let old = stamp_of(release, work)?;
     match resumed {
         Some(report) if old == new => return Ok(report),
         report => print!("{}", report.unwrap_or_default()),
@@ -62,8 +97,7 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
         let (work, old, new) = (work.display(), old.edition, new.edition);
         return Err(Error::Usage(format!("{work} has edition {old}, but this release has edition {new}; {STAY}")));
     }
-    // Project ids sort in the order of the course.
-    if new.through.as_ref().is_some_and(|id| old.through.as_ref().is_none_or(|last| last > id)) {
+    if new.precedes(&old) {
         return refuse(format!("{} already has more than {}", work.display(), new.title()));
     }
     let files = plan::read_release(release, &new)?;
@@ -72,4 +106,37 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     }
     journal.prepare(release, plan::make(&files, &new, &Origin { work, stamp: old }, &journal.scratch())?)?;
     Ok(journal.apply()?.unwrap_or_default())
+}
+
+/// The absolute path of a student's tree, which must differ from the tree `source` that upgrades it.
+fn find_work(source: &Path, work: &Path) -> Result<PathBuf> {
+    if !work.join("labs.toml").is_file() {
+        return Err(Error::Usage(format!("{} is not a handout in Rust; {USAGE}", work.display())));
+    }
+    let work = work.canonicalize().map_err(at(work))?;
+    if work == source.canonicalize().map_err(at(source))? {
+        return Err(Error::Usage(format!("WORK is this directory; {USAGE}")));
+    }
+    Ok(work)
+}
+
+fn is_design(work: &Path) -> bool {
+    work.join(design::DIRECTORY).exists() && !work.join(stamp::FILE).exists()
+}
+
+/// The stamp of a student's tree.
+fn stamp_of(source: &Path, work: &Path) -> Result<Stamp> {
+    if let Some(stamp) = Stamp::read(work)? {
+        return Ok(stamp);
+    }
+    unstamped::stamp(source, work)?.ok_or_else(|| {
+        let (file, remedy) = match is_design(work) {
+            true => (stamp::DESIGN_FILE, "copy each project's solution/src and ANSWER.md into a new handout"),
+            false => (stamp::FILE, STAY),
+        };
+        Error::Usage(format!(
+            "{} has no {file}, so nothing was changed; if your handout had that file, restore it; if not, {remedy}",
+            work.display()
+        ))
+    })
 }

@@ -1,25 +1,22 @@
 //! Decides what an upgrade makes of each file, without changing any.
 //!
 //! Exercises move by name, and helpers and added imports follow their file's first exercise. Only the rest of a file,
-//! its skeleton, is merged, so graded code never conflicts.
+//! its skeleton, is merged, so graded code never conflicts. A design project's solution and answer are not even read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
 };
 
-use super::{imports, merge, origin::Origin};
+use super::{imports, merge, origin::Origin, unstamped};
 use crate::{
+    design,
     error::{Error, Result},
     grade::given,
     markers::{self, Marked, Region, helpers, imports::Import},
     stamp::{self, Stamp},
     tree,
 };
-
-const LOCK_FILE: &str = "Cargo.lock";
-/// Files that tools write, and that always come from the new release.
-const GENERATED: [&str; 3] = [LOCK_FILE, given::FILE, stamp::FILE];
 
 type Files = BTreeMap<String, Vec<u8>>;
 /// The tag and name of an exercise.
@@ -50,11 +47,11 @@ struct Graded {
 
 /// The files of the handout in `release`. They must match its stamp, or the next upgrade would take them for edits.
 pub fn read_release(release: &Path, stamp: &Stamp) -> Result<Files> {
-    let files = read(release, stamp.files.keys().map(String::as_str).chain([stamp::FILE]))?;
+    let files = read(release, stamp.files.keys().map(String::as_str).chain([stamp.file()]))?;
     for name in stamp.files.keys() {
         let problem = match files.get(name) {
             // Cargo may rewrite its lock file when it builds this tool.
-            Some(contents) if name == LOCK_FILE || stamp.matches(name, &stamp::skeleton(name, contents)) => continue,
+            Some(contents) if is_lock_file(name) || stamp.matches(name, &stamp::skeleton(name, contents)) => continue,
             Some(_) => "was edited",
             None => "is missing",
         };
@@ -67,19 +64,27 @@ pub fn read_release(release: &Path, stamp: &Stamp) -> Result<Files> {
 
 /// Plans the upgrade of a student's tree to the release with these files and this stamp.
 pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Result<Plan> {
-    let names: BTreeSet<&str> = origin.stamp.files.keys().chain(new.keys()).map(String::as_str).collect();
+    let mut names: BTreeSet<&str> = origin.stamp.files.keys().chain(new.keys()).map(String::as_str).collect();
+    names.retain(|name| !is_design_work(origin.work, name));
     let mine = read(origin.work, names.iter().copied())?;
     let mut plan = Plan::default();
     let mut graded = Graded::collect(&mine, new, &mut plan.kept)?;
     let mut without_imports = graded.extract_imports(&mine, new, origin)?;
     plan.report.push(format!("{} now has {}", origin.work.display(), stamp.title()));
-    let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
-    plan.report.push(format!("  carried   {counts}"));
+    if stamp.design.is_none() {
+        let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
+        plan.report.push(format!("  carried   {counts}"));
+    }
     for name in names {
         let (mine, new) = (mine.get(name), new.get(name));
+        if [stamp.file(), given::FILE, unstamped::GIVEN].contains(&name) {
+            // These describe the release, so they are copied byte for byte.
+            plan.changes.extend((mine != new).then(|| (name.to_owned(), new.cloned())));
+            continue;
+        }
         let mut skeleton = new.map(|it| stamp::skeleton(name, it));
         plan.bases.extend(skeleton.clone().map(|it| (name.to_owned(), it)));
-        let is_edited = |it: &Vec<u8>| name != stamp::FILE && !origin.stamp.matches(name, it);
+        let is_edited = |it: &Vec<u8>| !origin.stamp.matches(name, it);
         let my_skeleton = without_imports.remove(name).or_else(|| mine.map(|it| stamp::skeleton(name, it)));
         match (my_skeleton.filter(is_edited), &skeleton) {
             (Some(edited), Some(new)) => skeleton = plan.merge_edits(origin, name, &edited, new, scratch)?.or(skeleton),
@@ -119,7 +124,7 @@ impl Plan {
         if mine == new {
             return Ok(None);
         }
-        if GENERATED.contains(&name) {
+        if is_lock_file(name) {
             self.report.push(format!("  replaced  {name}, which is generated; your version is in the backup"));
             return Ok(None);
         }
@@ -216,6 +221,16 @@ impl Graded {
         report.extend(dropped.iter().map(|import| format!("  dropped   `{import}` from {name}, {reason}")));
         text
     }
+}
+
+fn is_lock_file(name: &str) -> bool {
+    Path::new(name).ends_with("Cargo.lock")
+}
+
+/// Whether a path belongs to a design project's solution or answer that the tree in `work` already has.
+fn is_design_work(work: &Path, name: &str) -> bool {
+    let is_own = |path: &Path| path.ends_with("solution/src") || path.ends_with("ANSWER.md");
+    name.starts_with(design::DIRECTORY) && Path::new(name).ancestors().any(|it| is_own(it) && work.join(it).exists())
 }
 
 fn id(region: &Region) -> Id {

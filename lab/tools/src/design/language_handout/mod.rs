@@ -26,6 +26,9 @@ use crate::{
 /// The files for the top of every language's handout, with placeholders such as `@TITLE@`.
 const TEMPLATES: &str = "lab/design/language-handout/";
 
+/// The files that come from the top of the tree.
+const SHARED: [&str; 2] = [".gitattributes", "LICENSE"];
+
 /// Prefixes of the paths that a language's directory withholds: the reference solutions, and the maintainers' files.
 const WITHHELD: [&str; 4] = ["rpc/", "raft/", "tests/", "language.toml"];
 
@@ -63,7 +66,8 @@ pub fn run(out: &Path, language: &Language) -> Result<()> {
 fn files(language: &Language, platform: &str) -> Result<Snapshot> {
     let (all, top) = (tree::files()?, language.directory());
     let read = |name: &str| fs::read_to_string(tree::root().join(name)).map_err(at(name));
-    let mut files = Snapshot::read(tree::root(), vec!["LICENSE".to_owned()])?;
+    let mut files =
+        Snapshot::read(tree::root(), all.iter().filter(|it| SHARED.contains(&it.as_str())).cloned().collect())?;
     for name in &all {
         if let Some(path) = name.strip_prefix(&top).and_then(|path| handed_out_as(path, language)) {
             files.texts.insert(path.to_owned(), read(name)?);

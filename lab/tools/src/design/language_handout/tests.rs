@@ -44,6 +44,13 @@ fn no_page_needs_rust_or_has_a_dead_link() {
     }
 }
 
+#[test]
+fn every_page_is_reachable_and_has_its_definitions() {
+    for (language, files) in handouts() {
+        assert_eq!(crate::handout::inspect::page_problems(&files), [].into(), "{}", language.name);
+    }
+}
+
 /// What `make` prints in a handout whose own tester does not run, and whose installed one prints what it was given.
 fn make_with(environment: &[(&str, &str)], arguments: &[&str]) -> String {
     let (out, mut language) = (tempfile::tempdir().unwrap(), Language::named("python").unwrap().unwrap());
