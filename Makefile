@@ -161,8 +161,10 @@ playground: setup-rust ## run a simulated cluster in the browser: cut links, cra
 	@bash scripts/playground.sh serve
 
 .PHONY: upgrade
-upgrade: setup-rust ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab)))
+upgrade: setup-rust ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
+	$(call takes,WORK THROUGH RELEASE)
+	@echo "    upgrading your work; the first run compiles the lab's tools" >&2
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: blank
 blank: setup-rust ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
