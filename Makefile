@@ -161,18 +161,18 @@ playground: setup-rust ## run a simulated cluster in the browser: cut links, cra
 	@bash scripts/playground.sh serve
 
 .PHONY: upgrade
-upgrade: setup-rust ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
+upgrade: setup-git ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
 	$(call takes,WORK THROUGH RELEASE)
-	@echo "    upgrading your work; the first run compiles the lab's tools" >&2
+	@$(first_tools)
 	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: blank
-blank: setup-rust ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
+blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
 	@$(first_tools)
 	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
 
 .PHONY: handout
-handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
+handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
 	@$(first_tools)
 	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
@@ -314,10 +314,10 @@ check-handouts: setup-rocksdb ## check that each release of the handout compiles
 
 .PHONY: check-editions
 check-editions: setup-grading ## check that the grader gives every point to the solution of each edition of the handout (PROJECTS="1 2b")
-	@$(xtask) check-editions $(PROJECTS)
+	@$(grader) check-editions $(PROJECTS)
 
 .PHONY: check-plain
-check-plain: setup-rust ## check that the grader gives a second solution every point, or that the graded tests detect mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1 QUICK=1)
+check-plain: setup-grading ## check that the grader gives a second solution every point, or that the graded tests detect mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1 QUICK=1)
 	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(if $(QUICK),--quick) $(PROJECTS)
 
 .PHONY: check-mutation

@@ -373,8 +373,8 @@ greet() {
   cat <<END
 
 Four things to try:
-  1. write and read:    $ctl raw put hello world
-                        $ctl raw get hello
+  1. write and read:    ${ctl/tinykv-ctl --/tinykv --} put hello world
+                        ${ctl/tinykv-ctl --/tinykv --} get hello
   2. inspect a store:   $curl $scheme://127.0.0.1:$(status_port_of store-1)/status
   3. see the dashboard: $(page_of scheduler) in a browser
   4. kill a store:      ${prefix}scripts/cluster.sh kill 1

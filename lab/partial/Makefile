@@ -76,7 +76,7 @@ shrink: setup ## reduce a failing seed of `make sim` to the faults and operation
 
 .PHONY: upgrade
 upgrade: setup ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
-	@echo "    upgrading your work; the first run compiles the lab's tools" >&2
+	@$(first_tools)
 	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: fmt

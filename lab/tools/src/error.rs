@@ -44,7 +44,6 @@ pub enum Error {
     },
     /// A sheet with points cannot be read.
     #[error("cannot parse {}: {reason}; delete the file to grade the submission again", path.display())]
-    #[cfg(feature = "guided")]
     Sheet {
         /// The sheet.
         path: PathBuf,
@@ -73,14 +72,12 @@ pub enum Error {
     },
     /// A folder that is to be filled has something in it.
     #[error("{} is not empty; choose a new or empty directory", path.display())]
-    #[cfg(feature = "guided")]
     NotEmpty {
         /// The folder.
         path: PathBuf,
     },
     /// Graded tests do not show what is missing, or miss what does not belong to them.
     #[error("the graded tests do not match the exercises:\n  {}", wrong.join("\n  "))]
-    #[cfg(feature = "guided")]
     Blanks {
         /// Each with the path of the test.
         wrong: Vec<String>,
@@ -90,7 +87,6 @@ pub enum Error {
         "the handout would reveal these exercises; change the lines, or list the file under [handout] in labs.toml:\n  {}",
         places.join("\n  ")
     )]
-    #[cfg(feature = "guided")]
     Leaks {
         /// Each with file and line, and the piece that stands there.
         places: Vec<String>,
@@ -100,18 +96,15 @@ pub enum Error {
         "edition 1, the handout without lab/release.json, needs commit {commit}, which this repository lacks; \
          run `git fetch --unshallow`, grade in a clone with the full history, or rule it out with EDITION=2"
     )]
-    #[cfg(feature = "guided")]
     MissingHistory {
         /// The edition's commit.
         commit: &'static str,
     },
     /// git could not be run.
     #[error("git: {0}")]
-    #[cfg(feature = "guided")]
     Git(String),
     /// Bugs were not noticed, or not by the rules that their patches name.
     #[error("not detected, or not by the expected invariant:\n  {}", names.join("\n  "))]
-    #[cfg(feature = "guided")]
     BugsSurvived {
         /// Which.
         names: Vec<String>,

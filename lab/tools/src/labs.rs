@@ -229,8 +229,7 @@ impl Labs {
     /// The project with this id, or the guided projects of a group such as `2` or `2a` that this release has.
     pub(crate) fn group(&self, id: &str) -> Result<Vec<&Project>> {
         let members = Vec::from_iter(self.projects.iter().filter(|it| is_in_group(&it.id, id)));
-        let later = self.later.iter().rfind(|it| is_in_group(it, id));
-        if members.is_empty() { Ok(vec![self.any_project(later.map_or(id, String::as_str))?]) } else { Ok(members) }
+        if members.is_empty() { Ok(vec![self.any_project(id)?]) } else { Ok(members) }
     }
 
     /// The project of a graded test.
@@ -240,7 +239,6 @@ impl Labs {
     }
 
     /// The guided project with this id.
-    #[cfg(feature = "guided")]
     pub fn project(&self, id: &str) -> Result<&Project> {
         self.projects.iter().find(|project| project.id == id).ok_or_else(|| Error::UnknownProject {
             id: id.to_owned(),

@@ -11,7 +11,6 @@ pub mod error;
 mod grade;
 #[cfg(feature = "full")]
 mod handout;
-#[cfg(feature = "guided")]
 mod hints;
 pub mod labs;
 mod markers;
@@ -24,7 +23,6 @@ mod release;
 mod sandbox;
 #[cfg(feature = "full")]
 mod snapshot;
-#[cfg(feature = "guided")]
 mod stamp;
 mod student;
 #[cfg(feature = "full")]
@@ -33,7 +31,6 @@ pub mod subset;
 mod tasks;
 pub mod test_project;
 pub mod tree;
-#[cfg(feature = "guided")]
 mod upgrade;
 pub mod verdict;
 
@@ -65,7 +62,6 @@ pub enum Command {
         name: String,
     },
     /// Show the contract of an exercise, and further hints in steps.
-    #[cfg(feature = "guided")]
     Hint {
         /// The name in the exercise's marker, or its last part, such as `tick_election`.
         exercise: String,
@@ -74,14 +70,12 @@ pub enum Command {
         step: usize,
     },
     /// [`Self::UpgradeTo`] without a choice of release.
-    #[cfg(feature = "guided")]
     #[command(skip)]
     Upgrade {
         /// The student's tree, which has an earlier release.
         work: std::path::PathBuf,
     },
     /// Bring a student's tree up to this release, and keep all work in it. The repository generates the next release.
-    #[cfg(feature = "guided")]
     #[command(name = "upgrade")]
     #[non_exhaustive]
     UpgradeTo {
@@ -113,11 +107,8 @@ pub fn run(command: Command) -> error::Result<()> {
         Command::Student(command) => student::run(tree::root(), &labs::Labs::load()?, command),
         Command::ReplayTest { name } => test_project::replay(&name),
         Command::ShrinkTest { name } => test_project::shrink(&name),
-        #[cfg(feature = "guided")]
         Command::Hint { exercise, step } => hints::show(&exercise, step),
-        #[cfg(feature = "guided")]
         Command::Upgrade { work } => upgrade::command(&work, &upgrade::Choice::default()),
-        #[cfg(feature = "guided")]
         Command::UpgradeTo { work, choice } => upgrade::command(&work, &choice),
         #[cfg(feature = "full")]
         Command::Task(command) => tasks::run(command),

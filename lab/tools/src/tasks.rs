@@ -137,12 +137,11 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, no_hints, out } => {
-            handout::run_for_project(&project, and_later, &out, !no_hints).map(|()| print_next(&out, "progress"))
+            handout::run_for_project(&project, and_later, &out, !no_hints).map(|()| print_next(&out))
         }
         Command::Handout { track, through, release, language, no_hints, out } => {
             let refuse = |reason: &str| Err(Error::Usage(reason.to_owned()));
             let language = design::language::Language::named(&language)?;
-            let first_target = if language.is_some() { "test-design-rpc" } else { "progress" };
             match (track, language) {
                 (Track::Guided, Some(_)) => refuse("LANGUAGE needs TRACK=design; the guided track is in Rust"),
                 (Track::Guided, None) if release.is_some() => {
@@ -158,7 +157,7 @@ pub fn run(command: Command) -> Result<()> {
                 }
                 (Track::Design, Some(language)) => design::language_handout::run(&out, &language),
             }?;
-            print_next(&out, first_target);
+            print_next(&out);
             Ok(())
         }
         Command::Grade { submission, class, selection, out } => match class {
@@ -182,6 +181,6 @@ pub fn run(command: Command) -> Result<()> {
 }
 
 /// Prints the first command to run in a new handout.
-fn print_next(out: &Path, target: &str) {
-    println!("Next: cd {} && make {target}", crate::release::quoted(out));
+fn print_next(out: &Path) {
+    println!("Next: cd {} && make progress", crate::release::quoted(out));
 }

@@ -39,13 +39,11 @@ pub fn target() -> PathBuf {
 }
 
 /// A directory below [`target`] in which one command at a time changes and builds a copy of the tree.
-#[cfg(feature = "guided")]
 pub struct Scratch {
     directory: PathBuf,
     _lock: fs::File,
 }
 
-#[cfg(feature = "guided")]
 impl Scratch {
     /// Waits until no other command uses the directory `name`. Two at once would test each other's code.
     pub fn claim(name: &str) -> Result<Self> {
@@ -64,7 +62,6 @@ impl Scratch {
     }
 }
 
-#[cfg(feature = "guided")]
 impl Deref for Scratch {
     type Target = Path;
 
@@ -92,13 +89,11 @@ pub fn cargo() -> Command {
 }
 
 /// Names of all files that git knows, or would take in, except those in [`KEPT`]; relative to the root, in order.
-#[cfg(feature = "guided")]
 pub fn files() -> Result<Vec<String>> {
     files_of(root())
 }
 
 /// The same for the tree in `root`.
-#[cfg(feature = "guided")]
 pub(crate) fn files_of(root: &Path) -> Result<Vec<String>> {
     let mut git = Command::new("git");
     git.current_dir(root).args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]);
@@ -126,7 +121,6 @@ pub fn write(file: &Path, contents: &(impl AsRef<[u8]> + ?Sized)) -> Result<()> 
 }
 
 /// The same, with the permissions of `model` if that is executable.
-#[cfg(feature = "guided")]
 pub fn write_like(file: &Path, contents: &[u8], model: &Path) -> Result<()> {
     write(file, contents)?;
     match fs::metadata(model).map(|it| it.permissions()) {
@@ -149,7 +143,6 @@ pub fn is_inside(name: &str) -> bool {
 }
 
 /// The paths of the files in a tree that git may not know, without builds, backups and other handouts inside it.
-#[cfg(feature = "guided")]
 pub fn walk(root: &Path) -> Result<Vec<String>> {
     let (mut names, mut waiting) = (Vec::new(), vec![String::new()]);
     while let Some(directory) = waiting.pop() {
@@ -171,14 +164,12 @@ pub fn walk(root: &Path) -> Result<Vec<String>> {
 }
 
 /// What git prints in a directory, or `None` if it fails there.
-#[cfg(feature = "guided")]
 pub fn git(directory: &Path, arguments: &[&str]) -> Result<Option<Vec<u8>>> {
     let output = Command::new("git").current_dir(directory).args(arguments).output().map_err(at("git"))?;
     Ok(output.status.success().then_some(output.stdout))
 }
 
 /// The paths that git lists with `-z`.
-#[cfg(feature = "guided")]
 pub fn names_in(listed: &[u8]) -> Vec<String> {
     String::from_utf8_lossy(listed).split_terminator('\0').map(str::to_owned).collect()
 }

@@ -19,7 +19,6 @@ pub fn of_campaign(output: &str) -> Option<Verdict> {
 }
 
 /// The failures that graded tests printed, one for each test.
-#[cfg(feature = "guided")]
 pub fn of_tests(output: &str) -> Vec<Verdict> {
     let mut verdicts: Vec<Verdict> = Vec::new();
     for block in output.split("FAIL ").skip(1) {
@@ -33,7 +32,6 @@ pub fn of_tests(output: &str) -> Vec<Verdict> {
 
 /// The failures of tests that know no seed, as libtest shows them. The rule is the invariant that an assertion of the code has named, if
 /// one has.
-#[cfg(feature = "guided")]
 pub fn of_unit_tests(output: &str) -> Vec<Verdict> {
     let blocks = output.split("\n---- ").skip(1);
     let read_block = |block: &str| {
@@ -51,7 +49,6 @@ pub fn rule_of(output: &str) -> Option<String> {
 }
 
 /// How many tests libtest has run.
-#[cfg(feature = "guided")]
 pub fn tests_run(output: &str) -> usize {
     let counts =
         output.lines().filter_map(|line| line.strip_prefix("running ")?.split(' ').next()?.parse::<usize>().ok());

@@ -36,9 +36,6 @@ const TRIMMED: [&str; 7] = [
 /// The features of those crates whose code is removed.
 const FEATURES_OFF: [&str; 6] = ["full", "grpc", "grpc-client", "grpc-server", "tester", "upkeep"];
 
-/// The feature with the students' commands.
-const FEATURE_ON: &str = "guided";
-
 /// The rules that the Makefile includes once they are released.
 const CLUSTER_TARGETS: &str = "lab/design/cluster/targets.mk";
 
@@ -138,7 +135,7 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
     let off = FEATURES_OFF.map(str::to_owned);
     for (name, text) in files.iter_mut().filter(|(name, _)| TRIMMED.iter().any(|it| name.starts_with(it))) {
         if name.ends_with("Cargo.toml") {
-            *text = manifests::with_one_feature(name, text, FEATURE_ON)?;
+            *text = manifests::without_features(name, text)?;
         } else if name.ends_with(".rs") {
             // This track needs parts of sim-kit that the guided track's core does not.
             let code = text.replace("#[cfg(not(core_only))]\n", "");

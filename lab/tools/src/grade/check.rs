@@ -16,6 +16,9 @@ use crate::{
     tree,
 };
 
+/// A correct submission against the last released handout.
+const RELEASED: &str = "tests/released/a00e504a/submission.tar.xz";
+
 /// Grades the guided projects with these ids, or all.
 pub fn run(mut ids: Vec<String>) -> Result<()> {
     if ids.is_empty() {
@@ -24,22 +27,26 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     let (editions, scratch) = (Editions::new(tree::root(), None)?, tree::Scratch::claim("editions")?);
     let (class, grades) = (scratch.join("class"), scratch.join("grades"));
     tree::remove(&grades)?;
+    let labs = &editions.course(Edition::Full)?.labs;
+    let total = ids.iter().map(|id| Ok(labs.any_project(id)?.points())).sum::<Result<u32>>()?;
     let students = [
         ("first", Edition::First),
         ("first-loose", Edition::First),
         ("full", Edition::Full),
         ("partial", Edition::Partial),
+        ("released", Edition::Partial),
     ];
-    for (name, edition) in students {
-        hand_in(editions.course(edition)?, &Pieces::new(), &class.join(name))?;
+    for (name, edition) in &students[..4] {
+        hand_in(editions.course(*edition)?, &Pieces::new(), &class.join(name))?;
     }
+    fs::copy(tree::root().join(RELEASED), class.join("released.tar.xz")).map_err(at(RELEASED))?;
     let loose = class.join("first-loose");
     for name in editions.course(Edition::First)?.markers.names() {
         fs::rename(loose.join(name), loose.join(name.replace('/', "-"))).map_err(at(name))?;
     }
     for (sheet, (_, edition)) in class::all(&class, &Selection::new(ids.clone(), None), &grades)?.iter().zip(students) {
         let title = editions.title(edition);
-        if sheet.points == 0 || sheet.points != sheet.possible || sheet.edition.as_ref() != Some(&title) {
+        if sheet.points != total || sheet.edition.as_ref() != Some(&title) {
             return Err(Error::TestsFailed(format!("expected all points in edition {title}:\n{sheet}")));
         }
     }

@@ -33,7 +33,6 @@ pub mod hostile;
 pub mod layers;
 #[cfg(feature = "full")]
 pub mod program;
-#[cfg(feature = "guided")]
 pub mod scope;
 #[cfg(feature = "full")]
 mod sheet;

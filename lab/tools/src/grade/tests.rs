@@ -27,7 +27,7 @@ fn editions(choice: Option<&str>) -> Editions {
 fn begin_4a(submission: &Path) {
     let markers = Markers::load(&Labs::load().unwrap()).unwrap();
     let mut files = markers.names().zip(markers.files());
-    let (name, file) = files.find(|(_, file)| file.regions.iter().all(|it| it.tag == "4A")).unwrap();
+    let (name, file) = files.find(|(_, file)| file.regions.iter().any(|it| it.tag == "4A")).unwrap();
     tree::write(&submission.join(name), &file.with(|_| Some("unsafe {}".to_owned()))).unwrap();
 }
 

@@ -50,6 +50,7 @@ pub fn run(releases: &[String]) -> Result<()> {
         run("test ! -e lab/kept && cargo fmt --all --check")?;
         run("cargo check --quiet --locked --profile quick --workspace --all-targets 2>&1 | (! grep .)")?;
         solve(&work, &markers, &projects[solved..])?;
+        run("cargo fmt --all")?;
         // The cluster tests of earlier projects have passed with all their seeds already.
         for (index, project) in projects.iter().enumerate() {
             let seed = if index < solved && !project.cluster.is_empty() { " SEED=0" } else { "" };
@@ -65,12 +66,16 @@ pub fn run(releases: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Writes the solution of these projects' exercises into the tree in `work`.
+/// Writes the solution of these projects' exercises into the tree in `work`, and a field into every field block.
 fn solve(work: &Path, markers: &Markers, projects: &[Project]) -> Result<()> {
     let is_due = |region: &Region| projects.iter().any(|project| tag_of(project) == region.tag);
-    for (name, solution) in markers.names().zip(markers.files()).filter(|(_, it)| it.regions.iter().any(is_due)) {
+    for (name, solution) in markers.names().zip(markers.files()).filter(|(name, _)| work.join(name).exists()) {
         let text = fs::read_to_string(work.join(name)).map_err(at(work.join(name)))?;
         let solved = Marked { regions: regions_in(&text), text }.with(|stub| {
+            if !stub.is_exercise() {
+                let field = if stub.name.contains("::") { "own: 0," } else { "pub(crate) own: u8," };
+                return Some(field.to_owned());
+            }
             let region =
                 solution.regions.iter().find(|it| is_due(it) && (&it.tag, &it.name) == (&stub.tag, &stub.name));
             region.map(|it| solution.piece(it))

@@ -94,19 +94,16 @@ pub fn package(
     Ok(manifest.to_string())
 }
 
-/// A manifest without dev-dependencies, in which all features but `on` are empty, and their dependencies removed.
-pub fn with_one_feature(name: &str, text: &str, on: &str) -> Result<String> {
-    let (mut manifest, mut enabled) = (parse(name, text)?, String::new());
-    for (feature, list) in table(manifest.as_item_mut(), &["features"]).into_iter().flat_map(|it| it.iter_mut()) {
-        retain_strings(list, |entry| feature.get() == on || feature.get() == "default" && entry == on);
-        enabled += &list.to_string();
+/// A manifest whose features are empty, without optional dependencies and dev-dependencies.
+pub fn without_features(name: &str, text: &str) -> Result<String> {
+    let mut manifest = parse(name, text)?;
+    for (_, list) in table(manifest.as_item_mut(), &["features"]).into_iter().flat_map(|it| it.iter_mut()) {
+        retain_strings(list, |_| false);
     }
-    let is_enabled =
-        |package: &str| [format!("dep:{package}\""), format!("\"{package}/")].iter().any(|it| enabled.contains(it));
     let prune = |parent: &mut Item| {
         retain(parent, &[], |key, _| key != "dev-dependencies");
         for kind in DEPENDENCIES {
-            retain(parent, &[kind], |package, it| it.get("optional").is_none() || is_enabled(package));
+            retain(parent, &[kind], |_, it| it.get("optional").is_none());
         }
     };
     table(manifest.as_item_mut(), &["target"]).into_iter().flat_map(|it| it.iter_mut()).for_each(|(_, it)| prune(it));

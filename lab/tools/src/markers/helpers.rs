@@ -32,7 +32,6 @@ pub fn appended(text: String, code: &str) -> String {
 }
 
 /// The file with `code` in its block, if it has one.
-#[cfg(feature = "guided")]
 pub fn replaced(text: &str, code: &str) -> String {
     let Some(block) = lines_of(text) else { return text.to_owned() };
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
@@ -40,7 +39,6 @@ pub fn replaced(text: &str, code: &str) -> String {
 }
 
 /// The line of a marker that has no partner or belongs to a second block, and the complaint.
-#[cfg(feature = "guided")]
 pub fn problem(text: &str) -> Option<(usize, String)> {
     let markers: Vec<_> = text.lines().map(str::trim).enumerate().filter(|(_, line)| is_marker(line)).collect();
     match markers[..] {

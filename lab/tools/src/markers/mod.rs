@@ -19,7 +19,6 @@ pub mod blank;
 #[cfg(feature = "full")]
 pub mod check;
 pub mod helpers;
-#[cfg(feature = "guided")]
 pub mod imports;
 mod parse;
 pub mod tokens;
@@ -82,7 +81,6 @@ impl Markers {
     /// # Errors
     /// [`Error::Markers`] with all that is wrong: begins and ends that do not match, regions without hint or code, tags that are no
     /// project of `labs.toml`, names that a project has twice, projects without anything to write.
-    #[cfg(feature = "guided")]
     pub fn load(labs: &Labs) -> Result<Self> {
         let mut files = BTreeMap::new();
         // A handout need not be a git repository, and may hold a student's copies of files.
@@ -99,7 +97,6 @@ impl Markers {
     }
 
     /// The same for these files.
-    #[cfg(feature = "guided")]
     pub fn of(labs: &Labs, files: &BTreeMap<String, String>) -> Result<Self> {
         let mut problems = Vec::new();
         let mut markers = BTreeMap::new();
@@ -167,26 +164,22 @@ pub fn without_warnings(manifest: &str) -> String {
     format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}")
 }
 
-#[cfg(feature = "guided")]
 fn may_have_exercises(name: &str) -> bool {
     name.ends_with(".rs") && !name.starts_with(SECOND_SOLUTION)
 }
 
 /// What is wrong with the markers of a file's exercises and helper block.
-#[cfg(feature = "guided")]
 pub fn problems_in(text: &str) -> Vec<parse::Problem> {
     parse::regions_of(text).1.into_iter().chain(helpers::problem(text)).collect()
 }
 
 /// The file without a student's graded code: all exercises have the same body, and the helper block is empty.
-#[cfg(feature = "guided")]
 pub fn skeleton(text: &str) -> String {
     let file = Marked { text: text.to_owned(), regions: regions_in(text) };
     helpers::replaced(&file.with(|_| Some("todo!()".to_owned())), "")
 }
 
 /// Whether the code of an exercise is still what a handout has.
-#[cfg(feature = "guided")]
 pub fn is_stub(tag: &str, name: &str, code: &str) -> bool {
     tag == FIELDS && code.trim().is_empty() || code.trim().trim_end_matches(';') == format!("todo!(\"{tag}: {name}\")")
 }

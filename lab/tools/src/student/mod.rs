@@ -31,11 +31,12 @@ use crate::{
     error::{Error, Result},
     grade::{
         given::{self, Texts},
-        submission::{Submission, decode, own_file},
+        submission::{Submission, decode},
     },
     labs::{Labs, Project},
     markers::{Markers, is_stub, tag_of},
-    stamp, tree,
+    stamp::Stamp,
+    tree,
 };
 
 /// What a learner must know in the tree with the solution.
@@ -96,7 +97,7 @@ impl<'a> Lab<'a> {
     /// The handout at `root`, if that tree is one.
     pub fn open(root: &Path, labs: &'a Labs) -> Result<Option<Self>> {
         let Some(given) = given::read(root)? else {
-            let had_one = own_file(root, stamp::FILE).is_some_and(|stamp| stamp.contains(given::FILE));
+            let had_one = Stamp::read(root)?.is_some_and(|stamp| stamp.files.contains_key(given::FILE));
             let missing = || Error::Usage(format!("{} is missing; restore it from the handout", given::FILE));
             return if had_one { Err(missing()) } else { Ok(None) };
         };

@@ -9,6 +9,7 @@ use crate::{
     hints,
     labs::{Project, Test},
     markers::{Region, tag_of},
+    release,
 };
 
 /// Set for the commands of `make watch`, which shows the next step itself.
@@ -145,7 +146,7 @@ fn outlook(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if let Some(step) = next(lab, &[chosen, &lab.projects()].concat())? {
         return Ok(step.describe());
     }
-    let later = lab.is_rust().then(|| None::<String>).flatten().map(|it| it + "\n");
+    let later = lab.is_rust().then(|| release::how_to_continue(None)).flatten().map(|it| it + "\n");
     let done = "Every test passed when it last ran. `make submission` runs them again, and packs your work.";
     Ok(format!("{done}\n{}", later.unwrap_or_default()))
 }

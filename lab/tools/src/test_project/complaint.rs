@@ -2,7 +2,6 @@
 //!
 //! Invariant: the reason comes first, however much the student's code printed before it.
 
-#[cfg(feature = "guided")]
 use super::assertion::{Check, reword};
 use super::sources::{Location, Sources};
 
@@ -77,15 +76,6 @@ pub fn is_command(line: &str) -> bool {
     ["  trace   ", "  replay  ", "  shrink  "].iter().any(|label| line.starts_with(label))
 }
 
-#[cfg(not(feature = "guided"))]
-enum Check {}
-
-/// The design projects' tests report invariants, so they have no assertions to explain.
-#[cfg(not(feature = "guided"))]
-fn reword(message: &str, _: Option<&Check>) -> String {
-    message.to_owned()
-}
-
 struct Reader<'a> {
     sources: &'a Sources,
     /// The code of the last panic.
@@ -105,11 +95,8 @@ impl Reader<'_> {
             };
             let length = rest.iter().position(|line| location_of_panic(line).is_some()).unwrap_or(rest.len());
             lines = &rest[length..];
-            #[cfg(feature = "guided")]
-            {
-                let code = self.sources.test_code_at(&location);
-                self.check = code.and_then(|(before, after)| Check::parse(&before, &after));
-            }
+            let code = self.sources.test_code_at(&location);
+            self.check = code.and_then(|(before, after)| Check::parse(&before, &after));
             let message = reword(rest[..length].join("\n").trim_end(), self.check.as_ref());
             self.complaint.cause =
                 message.lines().take(2).filter(|line| !line.starts_with(' ')).collect::<Vec<_>>().join("; ");

@@ -9,7 +9,6 @@
 #[cfg(feature = "tester")]
 #[cfg(target_os = "linux")]
 mod affinity;
-#[cfg(feature = "guided")]
 mod assertion;
 #[cfg(feature = "tester")]
 pub mod built_in;
@@ -24,9 +23,7 @@ pub(crate) mod settings;
 pub(crate) mod single;
 pub(crate) mod sources;
 mod summary;
-#[cfg(feature = "guided")]
 pub(crate) mod suspects;
-#[cfg(feature = "guided")]
 mod syntax;
 
 use std::{collections::BTreeSet, env, time::Duration};
@@ -63,6 +60,7 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let later = Vec::from_iter(labs.later.iter().filter(|it| is_in_group(it, id)).cloned());
     if !later.is_empty() {
         println!("\nnot tested, because they come with a later release: {}", later.join(", "));
+        crate::release::how_to_continue(Some(id)).iter().for_each(|advice| println!("{advice}"));
     }
     if !failures.is_empty() {
         return Err(Error::TestsFailed(failures.join("\nerror: ")));

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-#[cfg(feature = "guided")]
 use super::suspects::{self, Symptoms};
 use super::{
     complaint::{self, Complaint, Tested},
@@ -101,13 +100,6 @@ pub fn efficiency(outcome: &Outcome) -> Vec<String> {
     lines.split_off(lines.len().saturating_sub(FIGURES))
 }
 
-/// A design project has no exercises to suspect.
-#[cfg(not(feature = "guided"))]
-fn name_suspects(_: &Project, _: &[Tested], _: &Sources) -> Result<Vec<String>> {
-    Ok(Vec::new())
-}
-
-#[cfg(feature = "guided")]
 fn name_suspects(project: &Project, tested: &[Tested], sources: &Sources) -> Result<Vec<String>> {
     let mut suspects = Symptoms::of(project, tree::root())?.rank(project, tested);
     suspects.iter_mut().for_each(|suspect| suspect.locate(|file| sources.read(file)));

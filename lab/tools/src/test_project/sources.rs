@@ -14,7 +14,6 @@ use crate::{
 };
 
 /// Directories whose tests are part of a solution.
-#[cfg(feature = "guided")]
 const SOLUTIONS: [&str; 2] = ["solution", "plain"];
 
 /// A position in a source file. Lines and columns start at 1.
@@ -70,7 +69,6 @@ impl Sources {
     }
 
     /// The test code before a location in its line, and from the location on.
-    #[cfg(feature = "guided")]
     pub fn test_code_at(&self, location: &Location) -> Option<(String, String)> {
         // Normalised, so that doubled slashes and dots cannot disguise a withheld path.
         let parts: Vec<&str> = location.file.split('/').filter(|part| !["", "."].contains(part)).collect();

@@ -32,6 +32,7 @@ use self::{journal::Journal, origin::Origin};
 use crate::{
     design,
     error::{Error, Result, at},
+    grade::given,
     stamp::{self, Stamp},
     tree,
 };
@@ -104,7 +105,8 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     if old == new {
         return Ok(format!("{} already has {}\n", work.display(), new.title()));
     }
-    journal.prepare(release, plan::make(&files, &new, &Origin { work, stamp: old }, &journal.scratch())?)?;
+    let origin = Origin { work, stamp: old, given: given::read(work).ok().flatten().unwrap_or_default() };
+    journal.prepare(release, plan::make(&files, &new, &origin, &journal.scratch())?)?;
     Ok(journal.apply()?.unwrap_or_default())
 }
 

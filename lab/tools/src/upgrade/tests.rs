@@ -210,7 +210,7 @@ fn an_upgrade_that_stops_at_any_file_is_resumed_and_keeps_edits_made_meanwhile()
         let course = Course::new(false);
         let journal = Journal::lock(&course.work).unwrap();
         let [old, new] = [&course.work, &course.next].map(|it| Stamp::read(it).unwrap().unwrap());
-        let origin = Origin { work: &course.work, stamp: old };
+        let origin = Origin { work: &course.work, stamp: old, given: Default::default() };
         let plan = plan::make(&plan::read_release(&course.next, &new).unwrap(), &new, &origin, &journal.scratch());
         journal.prepare(&course.next, plan.unwrap()).unwrap();
         // A directory in the file's place stops the upgrade there.
