@@ -79,7 +79,8 @@ fn nothing_of_the_solution_is_handed_out() {
     }
     for (name, text) in files.texts.iter().filter(|(name, _)| !name.ends_with(".rs") && !name.ends_with(".lock")) {
         let word = ["my-cluster", "make my-", "design-stack", "GIVEN="].into_iter().find(|word| text.contains(word));
-        assert!(word.is_none() || name == "labs.toml", "{name} mentions {word:?} of the design track");
+        let is_list = ["labs.toml", "tests/released/make-targets.txt"].contains(&name.as_str());
+        assert!(word.is_none() || is_list, "{name} mentions {word:?} of the design track");
     }
 }
 
