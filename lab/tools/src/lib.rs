@@ -104,7 +104,7 @@ pub fn run(command: Command) -> error::Result<()> {
     match command {
         Command::TestProject { id, only, milestone } => test_project::run(&id, &only, milestone),
         Command::TestExercise { id, exercise } => test_project::run_exercise(&id, &exercise),
-        Command::Student(command) => student::run(tree::root(), &labs::Labs::load()?, command),
+        Command::Student(command) => student::run(tree::root(), &student::labs()?, command),
         Command::ReplayTest { name } => test_project::replay(&name),
         Command::ShrinkTest { name } => test_project::shrink(&name),
         Command::Hint { exercise, step } => hints::show(&exercise, step),

@@ -21,9 +21,7 @@ mod solution;
 mod tests;
 mod track;
 
-#[cfg(feature = "tester")]
-pub use self::track::ProjectFile;
 pub use self::{
     solution::Solution,
-    track::{DIRECTORY, Track},
+    track::{DIRECTORY, ProjectFile, Track},
 };

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
     error::{Result, at},
+    grade::submission::decode,
     markers::tokens,
     tree,
 };
@@ -47,7 +48,7 @@ impl Solution {
                 if !metadata.is_file() || metadata.len() > LARGEST_FILE || solution.0.len() == MOST_FILES {
                     return Err(format!("{package}/{name}: submit at most {MOST_FILES} regular files of up to 1 MiB"));
                 }
-                solution.0.insert(name.clone(), fs::read_to_string(directory.join(&name)).map_err(failed)?);
+                solution.0.insert(name.clone(), decode(&fs::read(directory.join(&name)).map_err(failed)?));
             }
         }
         Ok(solution)

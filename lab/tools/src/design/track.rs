@@ -78,7 +78,12 @@ impl Track {
 }
 
 impl ProjectFile {
-    pub fn into_project(self, name: &str) -> Result<Project> {
+    /// The project in the text of such a file.
+    pub fn parse(text: &str) -> Result<Project> {
+        toml::from_str::<Self>(text).map_err(|error| Error::Labs(error.to_string()))?.into_project("project.toml")
+    }
+
+    fn into_project(self, name: &str) -> Result<Project> {
         if self.solution.is_some() != self.layers.is_empty() {
             return Err(Error::Usage(format!("{name}: set exactly one of `solution` and `layers`")));
         }

@@ -20,7 +20,7 @@ use super::{
     sheet::{Graded, Mark, Sheet},
     submission::{self, Submission},
     upload::{Layout, Upload},
-    view::View,
+    view::{self, View},
 };
 use crate::{
     design::{Solution, language::Language},
@@ -36,7 +36,7 @@ use crate::{
 const STACK: usize = 1 << 30;
 
 /// The marks of a project, or why its tests did not run.
-type Verdict = super::view::Verdict<Graded>;
+type Verdict = view::Verdict<Graded>;
 
 /// The guided track's part of a [`Sheet`].
 #[derive(Default)]
@@ -181,7 +181,7 @@ impl Desk {
         let mut results = Vec::new();
         for edition in self.editions.recognise(&placed(Edition::Full)?.root, || Ok(&placed(Edition::First)?.root))? {
             let (course, upload) = (self.editions.course(edition)?, placed(edition)?);
-            let warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
+            let mut warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
             let (submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
             for project in &chosen {
                 let Ok(theirs) = course.labs.project(&project.id) else { continue };
@@ -189,6 +189,11 @@ impl Desk {
                 let verdict = self.grade_exercises(upload, &submission, edition, project, theirs)?;
                 projects.extend(verdict.map(|it| or_zero(it, project, theirs)));
             }
+            let helped = projects.iter().filter(|it| it.replaced.iter().any(|note| note.contains(view::BORROWED)));
+            let helped = Vec::from_iter(helped.map(|it| it.id.as_str())).join(", ");
+            warnings.extend(
+                (!helped.is_empty()).then(|| format!("graded with {} other projects: {helped}", view::BORROWED)),
+            );
             let is_accepted = projects.iter().all(|project| project.refusal.is_none());
             if !projects.is_empty() || !warnings.is_empty() {
                 results.push(Guided { edition: Some(edition), warnings, projects });
@@ -228,11 +233,19 @@ impl Desk {
             Ok(view) => view,
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
-        let mut verdict = self.run_view(&view, edition, project, theirs)?;
-        // Earlier handouts promised that a mistake costs points only in its own project.
-        if !submission.has_field_blocks() && !verdict.as_ref().is_ok_and(|it| it.points == it.possible) {
-            let isolated = self.run_view(&view.isolated(theirs), edition, project, theirs)?;
-            verdict = std::cmp::max_by_key(isolated, verdict, |it| it.as_ref().ok().map(|graded| graded.points));
+        let mut views = vec![view];
+        if !submission.has_field_blocks() {
+            // Earlier handouts promised that a mistake costs points only in its own project. A deadline may leave
+            // time for one view only.
+            let is_first = self.budget.is_some() && theirs.extends.is_empty();
+            views.insert(usize::from(!is_first), views[0].isolated(theirs));
+        } else if let Some(refusal) = views[0].missing.iter().find_map(|name| upload.refusals.get(*name)) {
+            return Ok(Some(Err(refusal.clone())));
+        }
+        let mut verdict = self.run_view(&views[0], edition, project, theirs)?;
+        if let Some(view) = views.get(1).filter(|_| !verdict.as_ref().is_ok_and(|it| it.points == it.possible)) {
+            let other = self.run_view(view, edition, project, theirs)?;
+            verdict = std::cmp::max_by_key(other, verdict, |it| it.as_ref().ok().map(|graded| graded.points));
         }
         self.check_machine(edition, theirs, &verdict).map(|()| Some(verdict))
     }

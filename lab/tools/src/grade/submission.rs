@@ -125,6 +125,10 @@ impl Code {
     /// The text, unless it breaks a rule. It may call the `macros`, but not use their names otherwise.
     fn accepted(&self, file: &str, place: &str, macros: &[&str]) -> Result<&str, String> {
         let at = |line: usize, why: &str| format!("{file}:{}: {place} {why}", self.line + line);
+        // The view would replace the lines between such markers, after they were checked.
+        if let Some(index) = self.text.lines().position(helpers::is_marker) {
+            return Err(at(index + 1, "contains a marker of the helper block; remove it"));
+        }
         // An open string or bracket would take in the code after it, which may be the solution's.
         let unclosed = |line| at(line, "has a bracket, string or comment that is not closed, or not opened");
         for tokens::Identifier { word, line, calls_macro } in tokens::identifiers(&self.text).map_err(unclosed)? {
@@ -233,6 +237,7 @@ mod tests {
             "panic!(env!(\"TOKEN\"))",
             "option_env!(\"TOKEN\")",
             "global_asm!(\"\");",
+            "/*\n// lab:helpers\n*/\n// lab:end-helpers",
         ] {
             assert!(refusal(code).is_some(), "{code}");
         }

@@ -20,6 +20,9 @@ use crate::{
 /// A result, or the reason for the student why there is none.
 pub type Verdict<T> = std::result::Result<T, String>;
 
+/// Part of each note that says that a project ran on code which the student did not submit.
+pub const BORROWED: &str = "the instructor's solution of";
+
 /// Where the code of an exercise comes from.
 #[derive(Clone, Copy, PartialEq)]
 enum Source<'a> {
@@ -38,6 +41,8 @@ pub struct View<'a> {
     helpers: BTreeMap<&'a str, &'a str>,
     /// The tags of the project and of those before it.
     due: Vec<String>,
+    /// The files that were not submitted, and have fields or exercises of those projects.
+    pub missing: Vec<&'a str>,
     /// What was left out or replaced, and why.
     pub notes: Vec<String>,
 }
@@ -74,15 +79,18 @@ impl<'a> View<'a> {
         }
         let lent = Vec::from_iter(due.iter().filter(|tag| lent.contains(tag)).cloned()).join(", ");
         if !lent.is_empty() {
-            notes.push(format!("the upload lacks files of earlier projects ({lent}), so the grader uses its own"));
+            notes.push(format!("the upload lacks files of earlier projects ({lent}); graded with {BORROWED} those"));
         }
-        Ok(Self { markers, submission, sources, helpers, due, notes })
+        let is_needed = |file: &Marked| file.regions.iter().any(|it| !it.is_exercise() || due.contains(&it.tag));
+        let missing = markers.iter().filter(|(name, file)| submission.file(name).is_none() && is_needed(file));
+        let missing = missing.map(|(name, _)| name).collect();
+        Ok(Self { markers, submission, sources, helpers, due, missing, notes })
     }
 
     /// The view with the given code for the exercises of all other projects.
     #[cfg(feature = "full")]
     pub fn isolated(&self, project: &Project) -> Self {
-        let note = "graded with the instructor's solution of the other projects, as this handout's version allows";
+        let note = &format!("graded with {BORROWED} the other projects, as this handout's version allows");
         self.replaced(|region, _| !project.owns(region), Source::Given, note)
     }
 

@@ -33,10 +33,10 @@ pub fn run<T>(lab: &Lab, project: &Project, test: impl FnOnce(&Runner) -> Result
     let points = if project.layers.is_empty() { "no points" } else { "no points for this layer" };
     let rejected = |why| Error::TestsFailed(format!("the grader gives project {} {points}: {why}", project.id));
     let (submission, changes) = (lab.submission(), Changes::of(lab));
-    if let Some(name) = lab.markers.names().find(|name| submission.file(name).is_none()) {
+    let view = View::new(lab.labs, project, &lab.markers, &submission).map_err(rejected)?;
+    if let Some(name) = view.missing.first() {
         return Err(Error::Usage(format!("{name} is missing, is a link, or is over 1 MiB; the grader needs the file")));
     }
-    let view = View::new(lab.labs, project, &lab.markers, &submission).map_err(rejected)?;
     let solutions = accepted_solutions(lab, project).map_err(rejected)?;
     if !changes.exist && view.notes.is_empty() {
         touch_restored_files(lab)?;
@@ -63,7 +63,11 @@ pub fn salvage<T>(lab: &Lab, project: &Project, mut test: impl FnMut(&Runner) ->
         other => return other.map(Ok),
     };
     let (submission, scratch) = (lab.submission(), Scratch::claim(COPY)?);
-    let salvaged = match View::new(lab.labs, project, &lab.markers, &submission) {
+    let attempt = |files: &Texts| {
+        let runner = write(lab, std::slice::from_ref(files), &scratch)?.silenced();
+        Ok(find(&runner, project).map(|_| runner).map_err(|error| error.to_string()))
+    };
+    let salvaged = match (View::new(lab.labs, project, &lab.markers, &submission), accepted_solutions(lab, project)) {
         _ if !project.layers.is_empty() => {
             let runner = write(lab, &[], &scratch)?.silenced();
             let starter = |package: &str| {
@@ -74,13 +78,9 @@ pub fn salvage<T>(lab: &Lab, project: &Project, mut test: impl FnMut(&Runner) ->
             let notes = layers::install(&lab.root, &project.layers, &[].into(), runner.folder(), starter, compile)?;
             Some((runner, notes))
         }
-        Ok(view) if !project.is_design() => {
-            let attempt = |files: &Texts| {
-                let runner = write(lab, std::slice::from_ref(files), &scratch)?.silenced();
-                Ok(find(&runner, project).map(|_| runner).map_err(|error| error.to_string()))
-            };
-            view.compile(|_, _| None, attempt)?.ok()
-        }
+        (Ok(view), _) if !project.is_design() => view.compile(|_, _| None, attempt)?.ok(),
+        // The grader converts encodings that the compiler rejects.
+        (Ok(_), Ok(solution)) => attempt(&solution)?.ok().map(|runner| (runner, Vec::new())),
         _ => None,
     };
     let Some((runner, notes)) = salvaged else { return Ok(Err(reason.to_string())) };

@@ -1,51 +1,53 @@
 //! The grader's view of a solution in another language: the given files, and the project's own directory.
 
-use std::{env, fs, process::Stdio};
+use std::{env, fs};
 
-use super::{Lab, Results, build, make};
+use super::{Lab, build, make};
 use crate::{
-    error::{Error, Result, at},
+    error::{Result, at},
+    grade::view::Verdict,
     labs::Project,
     tree::{self, Scratch},
 };
 
-/// Fails if given code was edited, and warns of source files that the grader does not take.
+/// After a run of `tests` in the student's tree, fails if given code was edited, or if the solution needs a file that
+/// the grader does not take.
 #[cfg(feature = "tester")]
-pub fn check(lab: &Lab, project: &Project) -> Result<()> {
+pub fn check(lab: &Lab, project: &Project, tests: &[&crate::labs::Test]) -> Result<()> {
+    let refuse = |why: String| Err(crate::error::Error::TestsFailed(format!("these points are not your grade: {why}")));
     let starter = lab.starter(project);
-    let is_solution = |name: &str| name.starts_with("rpc/") || name.starts_with("raft/");
-    let sources = lab.list("").filter(|name| super::is_like(name, &starter) && !is_solution(name));
-    let changed = sources.filter(|name| lab.given.get(name) != Some(&lab.read(name)));
-    let (edited, mut added): (Vec<String>, Vec<String>) = changed.partition(|name| lab.given.contains_key(name));
-    let remedy = "`make submission` shows the score without them";
-    added.retain(|name| !name.contains("test") && !name.contains("/site-packages/"));
-    if let Some(name) = added.first() {
-        eprintln!("\nwarning: the grader does not take files such as {name}; {remedy}");
+    let is_given =
+        |name: &str| super::is_like(name, &starter) && !name.starts_with("rpc/") && !name.starts_with("raft/");
+    if let Some((name, _)) = lab.given.iter().find(|(name, text)| is_given(name) && lab.read(name) != **text) {
+        return refuse(format!("the grader discards your edits of {name}; undo them, or run `make submission`"));
     }
-    if edited.is_empty() {
-        return Ok(());
+    let results = super::Results::load(lab, project);
+    let Some(test) = tests.iter().find(|test| results.passed(test) == Some(true)) else { return Ok(()) };
+    let directory = lab.source_directories(project).concat();
+    match passing(lab, project, &[&format!("TEST={}", test.name), "SEED=0"])? {
+        Ok(names) if names.contains(&test.name) => Ok(()),
+        other => refuse(format!(
+            "the grader takes only {directory}, with which {} fails\n{}",
+            test.name,
+            other.err().unwrap_or_default()
+        )),
     }
-    Results::load(lab, project).make_stale();
-    let edited = edited.join(", ");
-    Err(Error::TestsFailed(format!("these points are not your grade: it ignores your edits of {edited}; {remedy}")))
 }
 
-/// Runs a project's tests in a copy with only what the grader takes, and saves their results.
-pub fn test(lab: &Lab, project: &Project, results: &mut Results) -> Result<()> {
+/// Runs a project's target in a copy with only what the grader takes. Returns the tests that pass, or why none ran.
+pub fn passing(lab: &Lab, project: &Project, arguments: &[&str]) -> Result<Verdict<Vec<String>>> {
     let scratch = Scratch::claim(build::COPY)?;
     let copy = build::write(lab, &[lab.solution(project)], &scratch)?.folder().to_owned();
-    // The handout's record has no programs.
+    // The pack has no programs.
     tree::write(&copy.join("bin/tester.sh"), "exec \"$TINYKV_TESTER\" \"$@\"\n")?;
     let (outcomes, tester) = (scratch.join("outcomes"), env::current_exe().map_err(at("the tester"))?);
     tree::write(&outcomes, "")?;
     let mut make = make(&copy);
-    make.arg(project.make_target()).env("TINYKV_TESTER", tester).env("TINYKV_OUTCOMES", &outcomes);
-    if make.stdout(Stdio::null()).status().map_err(at("make"))?.code().is_none() {
-        return Err(Error::Usage("the tests were interrupted".to_owned()));
-    }
+    make.arg(project.make_target()).args(arguments).env_remove("PROGRAM");
+    let output = make.env("TINYKV_TESTER", tester).env("TINYKV_OUTCOMES", &outcomes).output().map_err(at("make"))?;
     let outcomes = fs::read_to_string(&outcomes).map_err(at(&outcomes))?;
-    for test in &project.tests {
-        results.record(&test.name, outcomes.lines().any(|line| line.strip_prefix("pass ") == Some(&test.name)), "");
+    if outcomes.is_empty() {
+        return Ok(Err(String::from_utf8_lossy(&output.stderr).trim_end().to_owned()));
     }
-    Ok(())
+    Ok(Ok(outcomes.lines().filter_map(|line| line.strip_prefix("pass ")).map(str::to_owned).collect()))
 }

@@ -42,7 +42,7 @@ impl<'a> Step<'a> {
     }
 }
 
-/// The first unfinished step of these projects.
+/// The first unfinished step of these projects, or else a run of the first stale one.
 pub fn next<'a>(lab: &Lab, projects: &[&'a Project]) -> Result<Option<Step<'a>>> {
     let submission = lab.submission();
     for project in projects {
@@ -56,7 +56,7 @@ pub fn next<'a>(lab: &Lab, projects: &[&'a Project]) -> Result<Option<Step<'a>>>
             return Ok(step);
         }
     }
-    Ok(None)
+    Ok(projects.iter().find(|it| Results::load(lab, it).is_stale(it)).map(|it| Step::whole(it)))
 }
 
 fn next_exercise<'a>(
@@ -110,7 +110,8 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
         let results = Results::load(lab, project);
         let state = match project.tests.iter().filter(|test| results.passed(test).is_some()).count() {
             0 => "not run",
-            _ if project.tests.iter().any(|test| results.is_stale(test)) => "stale",
+            _ if results.is_void() => "errors",
+            _ if results.is_stale(project) => "stale",
             run if run < project.tests.len() => "partly run",
             _ if results.points(project) == project.points() => "done",
             _ => "",
@@ -147,6 +148,6 @@ fn outlook(lab: &Lab, chosen: &[&Project]) -> Result<String> {
         return Ok(step.describe());
     }
     let later = lab.is_rust().then(|| release::how_to_continue(None)).flatten().map(|it| it + "\n");
-    let done = "Every test passed when it last ran. `make submission` runs them again, and packs your work.";
+    let done = "All tests pass. `make submission` packs your work.";
     Ok(format!("{done}\n{}", later.unwrap_or_default()))
 }

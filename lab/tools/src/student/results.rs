@@ -17,6 +17,8 @@ use crate::{
 
 /// Outside `target`, so that it outlives `cargo clean`.
 const DIRECTORY: &str = ".progress";
+/// Precedes the digest of code on which no test could run.
+const VOID: &str = "void ";
 
 /// The results of one project.
 pub struct Results {
@@ -51,10 +53,15 @@ impl Results {
         self.save();
     }
 
-    /// Marks all results as stale.
-    pub fn make_stale(&mut self) {
-        self.tests.values_mut().for_each(|entry| entry.code.clear());
+    /// Notes that this code is rejected or does not compile. The outcomes stay, because they say which step is next.
+    pub fn void(&mut self) {
+        self.tests.values_mut().for_each(|entry| entry.code = format!("{VOID}{}", self.code));
         self.save();
+    }
+
+    /// Whether the last run ended that way, and the code has not changed since.
+    pub fn is_void(&self) -> bool {
+        !self.tests.is_empty() && self.tests.values().all(|it| it.code.strip_prefix(VOID) == Some(&self.code))
     }
 
     fn save(&self) {
@@ -73,9 +80,9 @@ impl Results {
         self.tests.get(&test.name).map(|entry| entry.passed)
     }
 
-    /// Whether the code has changed since a test last ran.
-    pub fn is_stale(&self, test: &Test) -> bool {
-        self.tests.get(&test.name).is_some_and(|entry| entry.code != self.code)
+    /// Whether the code has changed since one of the project's tests last ran.
+    pub fn is_stale(&self, project: &Project) -> bool {
+        project.tests.iter().filter_map(|test| self.tests.get(&test.name)).any(|entry| entry.code != self.code)
     }
 
     /// Whether a test stopped at the stub of this exercise.
@@ -85,7 +92,12 @@ impl Results {
 
     /// The points of the tests that passed.
     pub fn points(&self, project: &Project) -> u32 {
-        project.tests.iter().filter(|test| self.passed(test) == Some(true)).map(|test| test.points).sum()
+        project
+            .tests
+            .iter()
+            .filter(|test| self.passed(test) == Some(true) && !self.is_void())
+            .map(|test| test.points)
+            .sum()
     }
 }
 

@@ -6,6 +6,7 @@ use std::{fs, process::Command};
 
 use super::{Lab, Results, build, program};
 use crate::{
+    design,
     error::{Error, Result, at},
     grade::{answer, given::Texts, view::Verdict},
     labs::Project,
@@ -63,27 +64,33 @@ pub fn run(lab: &Lab, ids: &[String]) -> Result<()> {
 
 fn score(lab: &Lab, project: &Project) -> Result<Verdict<u32>> {
     let mut results = Results::load(lab, project);
-    if !lab.is_rust() {
-        return program::test(lab, project, &mut results).map(|()| Ok(results.points(project)));
-    }
-    results.make_stale();
-    Ok(build::salvage(lab, project, |runner| graded(runner, project, project.limit()))?.map(|run| {
-        for test in &project.tests {
-            let outcome = run.of(&test.name).expect("invariant: every graded test has run");
-            results.record(&test.name, outcome.passed, &outcome.output);
-        }
-        results.points(project)
-    }))
+    let verdict = if lab.is_rust() {
+        build::salvage(lab, project, |runner| graded(runner, project, project.limit()))?.map(|run| {
+            for test in &project.tests {
+                let outcome = run.of(&test.name).expect("invariant: every graded test has run");
+                results.record(&test.name, outcome.passed, &outcome.output);
+            }
+        })
+    } else {
+        let record = |names: Vec<String>| {
+            project.tests.iter().for_each(|it| results.record(&it.name, names.contains(&it.name), ""))
+        };
+        program::passing(lab, project, &[])?.map(record)
+    };
+    Ok(verdict.map(|()| results.points(project)).inspect_err(|_| results.void()))
 }
 
 /// The graded code, the answers, and the files by which the grader recognises the release.
 fn files(lab: &Lab) -> Texts {
     let mut names = vec![stamp::FILE.to_owned()];
     for directory in lab.labs.design.iter().map(|project| lab.directory(project)) {
-        names.extend(lab.list(&directory).filter(|it| answer::is_answer(it) || it.ends_with("/project.toml")));
+        names.extend(lab.list(&directory).filter(|it| answer::is_answer(it)));
     }
     let others = names.into_iter().map(|name| (name.clone(), lab.read(&name)));
-    others.chain(lab.graded_files()).filter(|(name, _)| lab.root.join(name).is_file()).collect()
+    let present = others.chain(lab.graded_files()).filter(|(name, _)| lab.root.join(name).is_file());
+    // The grader counts a project without a crate of its own once the upload has its directory.
+    let shared = lab.labs.design.iter().filter(|project| !project.has_own_solution());
+    present.chain(shared.map(|it| (format!("{}{}/released", design::DIRECTORY, it.suffix()), String::new()))).collect()
 }
 
 /// Writes the archive, and returns its files. An interruption leaves the earlier archive.

@@ -149,6 +149,7 @@ fn the_next_step_follows_the_results() {
     assert_eq!(handout.next(), "test-project2ab");
     handout.record("all_2ab", true, "");
     assert!(handout.next().is_empty() && handout.page().contains("make submission"));
+    assert_eq!(handout.edit("c()", "d()").next(), "test-project2ab");
     assert_eq!(handout.edit("b()", "todo!()").next(), "test-project2aa EXERCISE=two");
 }
 
@@ -164,6 +165,9 @@ fn results_are_stale_after_an_edit_of_their_project_or_an_earlier_one() {
     handout.record("three_2ab", false, "");
     handout.edit("a()", "b()");
     assert_eq!(rows(), "2aa 7 of 7 stale First 2ab 0 of 11 stale Second");
+    Results::load(&handout.lab(), &handout.labs.projects[0]).void();
+    assert!(rows().starts_with("2aa 0 of 7 errors"), "{}", rows());
+    assert!(handout.edit("b()", "a()").page().contains("7 of 7     stale"));
     fs::write(handout.directory.path().join(".progress/2aa.json"), "{").unwrap();
     assert!(rows().starts_with("2aa 0 of 7 not run"));
 }
@@ -178,7 +182,8 @@ fn a_submission_has_the_solutions_and_answers_and_nothing_else() {
     [&packed[0], &packed[1], "lab/design/rpc/solution/src/lib.rs~", "notes.md"].into_iter().for_each(write);
     submission::pack(&Lab::open(directory.path(), &labs).unwrap().unwrap()).unwrap();
     let listed = tree::command("tar").current_dir(&directory).args(["-tzf", submission::ARCHIVE]).output().unwrap();
-    assert_eq!(Vec::from_iter(String::from_utf8(listed.stdout).unwrap().lines()), packed);
+    let expected = format!("lab/design/mixed/released\n{}\nlab/design/stack/released\n", packed.join("\n"));
+    assert_eq!(String::from_utf8(listed.stdout).unwrap(), expected);
 }
 
 #[test]

@@ -75,14 +75,10 @@ fn subscribe<W: Watcher>(lab: &Lab, mut watcher: W) -> notify::Result<W> {
 fn advance<'a>(lab: &Lab, projects: &[&'a Project], mut current: Option<&'a Project>) -> Result<Option<Step<'a>>> {
     let mut tried = BTreeSet::new();
     loop {
-        let mut step = progress::next(lab, projects)?;
+        let step = progress::next(lab, projects)?;
         // A project is left only when all its tests have passed on the same code.
-        if let Some(left) = current.filter(|it| step.as_ref().is_none_or(|step| step.project.id != it.id)) {
-            let results = Results::load(lab, left);
-            if left.tests.iter().any(|test| results.is_stale(test)) {
-                step = Some(Step::whole(left));
-            }
-        }
+        let left = current.filter(|it| step.as_ref().is_none_or(|step| step.project.id != it.id));
+        let step = left.filter(|it| Results::load(lab, it).is_stale(it)).map(Step::whole).or(step);
         let Some(step) = step else { return Ok(None) };
         if step.is_stub && !tried.is_empty() || !tried.insert(step.command.clone()) {
             return Ok(Some(step));

@@ -12,19 +12,14 @@ use super::{Program, Session, chosen, guard, run_each, settings, show_replay, sh
 pub use crate::student::Command as HandoutCommand;
 use crate::{
     design::ProjectFile,
-    error::{Error, Result, at},
+    error::{Result, at},
     labs::{Labs, Project},
     student::{self, Lab},
 };
 
 /// The design projects whose `project.toml` files have these texts.
 pub fn labs(files: &[&str]) -> Result<Labs> {
-    let parse = |text: &&str| {
-        toml::from_str::<ProjectFile>(text)
-            .map_err(|error| Error::Labs(error.to_string()))?
-            .into_project("project.toml")
-    };
-    Ok(Labs { design: files.iter().map(parse).collect::<Result<_>>()?, ..Labs::default() })
+    Ok(Labs { design: files.iter().map(|text| ProjectFile::parse(text)).collect::<Result<_>>()?, ..Labs::default() })
 }
 
 /// Does what [`super::run`] does.
@@ -45,7 +40,10 @@ pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> 
         session.record(path, outcome);
     })?;
     let verdict = session.report();
-    lab.filter(|_| settings::are_graded()).map_or(Ok(()), |lab| student::program::check(&lab, project)).and(verdict)
+    if let Some(lab) = lab.filter(|_| settings::are_graded()) {
+        student::program::check(&lab, project, &tests).inspect_err(|_| session.void())?;
+    }
+    verdict
 }
 
 /// Runs one of the commands that concern the whole handout in the working directory.

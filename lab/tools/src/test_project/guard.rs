@@ -1,7 +1,8 @@
 //! Stops a graded test that loops or allocates without end, long before its time limit.
 //!
 //! A simulation may run for minutes, so it writes a zero byte every few steps (`sim_kit::heartbeat`). Other output is
-//! no progress: a loop may print.
+//! no progress: a loop may print. On Linux, the time that a test waits for a processor does not count, so a busy
+//! machine costs no points.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -24,15 +25,6 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Why a process must end, whose last heartbeat was `silence` ago.
-    pub fn objection(&self, process: u32, silence: Duration) -> Option<String> {
-        if let Some(limit) = self.memory.filter(|limit| resident(process) > *limit) {
-            return Some(format!("the test process was killed at {} MiB of memory; {ENDLESS_ALLOCATION}", limit >> 20));
-        }
-        let seconds = self.stall.filter(|limit| silence >= *limit)?.as_secs();
-        Some(format!("the test timed out after {seconds} s without progress; check for an infinite loop or a deadlock"))
-    }
-
     /// How many tests can reach their memory limit at once without exhausting this machine.
     pub fn most_parallel(&self) -> usize {
         let count = self.memory.zip(bytes_in("/proc/meminfo", "MemAvailable:")).map(|(each, free)| free / each);
@@ -40,16 +32,61 @@ impl Guard {
     }
 }
 
-/// The resident memory of a process, and on Linux of its descendants too. It is 0 once the process has ended.
-fn resident(process: u32) -> u64 {
-    if !cfg!(target_os = "linux") {
-        let listed = Command::new("ps").args(["-o", "rss=", "-p", &process.to_string()]).output();
-        return listed.ok().and_then(|it| kibibytes(&String::from_utf8_lossy(&it.stdout))).unwrap_or_default();
+/// Checks one running test, once in each [`PERIOD`].
+#[derive(Default)]
+pub struct Monitor {
+    /// The processor time at the last check.
+    processor: Duration,
+    /// The time that it has computed or slept since its last heartbeat.
+    silence: Duration,
+}
+
+impl Monitor {
+    /// Why the process must end, if it must. `has_advanced` tells of a heartbeat since the last check.
+    pub fn objection(&mut self, guard: Guard, process: u32, has_advanced: bool) -> Option<String> {
+        let usage = (guard.stall.is_some() || guard.memory.is_some()).then(|| Usage::of(process))?;
+        if let Some(limit) = guard.memory.filter(|limit| usage.resident > *limit) {
+            return Some(format!("the test process was killed at {} MiB of memory; {ENDLESS_ALLOCATION}", limit >> 20));
+        }
+        let spent = if usage.is_runnable { usage.processor.saturating_sub(self.processor) } else { PERIOD };
+        self.processor = usage.processor;
+        self.silence = if has_advanced { Duration::ZERO } else { self.silence + spent };
+        let seconds = guard.stall.filter(|limit| self.silence >= *limit)?.as_secs();
+        Some(format!("the test timed out after {seconds} s without progress; check for an infinite loop or a deadlock"))
     }
-    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
-    let children: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-    let below: u64 = children.split_whitespace().filter_map(|id| id.parse().ok()).map(resident).sum();
-    below + bytes_in(&format!("/proc/{process}/status"), "VmRSS:").unwrap_or_default()
+}
+
+/// What a process uses: on Linux with its descendants, and elsewhere only its memory.
+#[derive(Default)]
+struct Usage {
+    resident: u64,
+    processor: Duration,
+    /// Whether a thread runs, or waits for a processor or a disk.
+    is_runnable: bool,
+}
+
+impl Usage {
+    fn of(process: u32) -> Self {
+        let (mut usage, mut waiting) = (Self::default(), vec![process.to_string()]);
+        if !cfg!(target_os = "linux") {
+            let listed = Command::new("ps").args(["-o", "rss=", "-p", &waiting[0]]).output();
+            usage.resident = listed.ok().and_then(|it| kibibytes(str::from_utf8(&it.stdout).ok()?)).unwrap_or_default();
+        }
+        while let Some(process) = waiting.pop() {
+            usage.resident += bytes_in(&format!("/proc/{process}/status"), "VmRSS:").unwrap_or_default();
+            for thread in fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten() {
+                let read = |name| fs::read_to_string(thread.path().join(name)).unwrap_or_default();
+                waiting.extend(read("children").split_whitespace().map(str::to_owned));
+                // After the name come the state and, 11 fields later, the user and system time in ticks of 10 ms.
+                let stat = read("stat");
+                let fields = stat.rsplit(") ").next().unwrap_or_default();
+                let ticks: u64 = fields.split(' ').skip(11).take(2).filter_map(|it| it.parse::<u64>().ok()).sum();
+                usage.processor += Duration::from_millis(10 * ticks);
+                usage.is_runnable |= fields.starts_with(['R', 'D']);
+            }
+        }
+        usage
+    }
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<u64> {

@@ -44,7 +44,7 @@ use crate::{
 
 /// Runs the tests of a project or group whose names contain `only`, in one milestone or all. Fails unless all pass.
 pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
-    let labs = Labs::load()?;
+    let labs = student::labs()?;
     let mut group = labs.group(id)?;
     if group.iter().any(|project| chosen(project, only, milestone).is_ok()) {
         group.retain(|project| chosen(project, only, milestone).is_ok());
@@ -75,7 +75,7 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
 
 /// Runs the unit tests that pass once this exercise of a project or group, and those before it, are written.
 pub(crate) fn run_exercise(id: &str, exercise: &str) -> Result<()> {
-    let labs = Labs::load()?;
+    let labs = student::labs()?;
     let all =
         Vec::from_iter(labs.group(id)?.into_iter().flat_map(|it| it.exercises.iter().map(move |name| (it, name))));
     let fits = |name: &str| name == exercise || name.ends_with(&format!("::{exercise}"));

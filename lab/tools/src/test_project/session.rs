@@ -70,7 +70,7 @@ impl<'a> Session<'a> {
     /// Notes that the code is rejected or does not compile, so that no outcome holds for it.
     pub fn void(&mut self) {
         self.tests.iter().for_each(|test| summary::record(&test.name, false));
-        self.results.iter_mut().for_each(Results::make_stale);
+        self.results.iter_mut().for_each(Results::void);
     }
 
     /// Prints the report, and fails unless all tests have passed.

@@ -5,7 +5,7 @@ use std::{
     os::unix::process::ExitStatusExt,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
         mpsc::channel,
     },
     thread,
@@ -50,18 +50,17 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
         command.spawn().map_err(failed)?
     };
     let (sender, receiver) = channel();
-    // Counted in periods, so that a suspended machine causes no stall.
-    let silent_periods = Arc::new(AtomicU32::new(0));
-    let counter = Arc::clone(&silent_periods);
-    thread::spawn(move || sender.send(read(reader, || counter.store(0, Relaxed))));
+    let (mut monitor, has_advanced) = (guard::Monitor::default(), Arc::new(AtomicBool::new(false)));
+    let heartbeat = Arc::clone(&has_advanced);
+    thread::spawn(move || sender.send(read(reader, || heartbeat.store(true, Relaxed))));
     let (mut output, ending) = loop {
         if let Ok(output) = receiver.recv_timeout(guard::PERIOD.min(limit.saturating_sub(begin.elapsed()))) {
             break (output, None);
         }
         let late =
             || format!("the test timed out after {} s; check for an infinite loop or a deadlock", limit.as_secs());
-        let silence = guard::PERIOD * silent_periods.fetch_add(1, Relaxed);
-        let ending = (begin.elapsed() >= limit).then(late).or_else(|| program.guard.objection(child.id(), silence));
+        let objection = || monitor.objection(program.guard, child.id(), has_advanced.swap(false, Relaxed));
+        let ending = (begin.elapsed() >= limit).then(late).or_else(objection);
         if ending.is_some() {
             child.kill().map_err(failed)?;
             break (receiver.recv_timeout(LAST_OUTPUT).unwrap_or_default(), ending);
@@ -89,7 +88,7 @@ pub fn show(program: &Program, path: &str) -> Result<bool> {
     let arguments = ["--exact", path, "--nocapture", "--test-threads", "2"];
     let mut child = program.command().args(arguments).spawn().map_err(failed)?;
     while child.try_wait().map_err(failed)?.is_none() {
-        if let Some(ending) = program.guard.objection(child.id(), Duration::ZERO) {
+        if let Some(ending) = guard::Monitor::default().objection(program.guard, child.id(), true) {
             child.kill().map_err(failed)?;
             eprintln!("\n{ending}");
             break;
@@ -137,7 +136,8 @@ mod tests {
         let guard = |millis| Guard { stall: Some(Duration::from_millis(millis)), memory: None };
         let printing = outcome("while :; do echo again; done", guard(100));
         assert!(!printing.passed && printing.output.contains("without progress; check for an infinite loop"));
-        let beating = outcome(r#"while [ "$TINYKV_HEARTBEAT" ]; do printf '\0'; done"#, guard(1500));
+        assert!(outcome("exec tail -f /dev/null", guard(100)).output.contains("without progress"));
+        let beating = outcome(r#"while [ "$TINYKV_HEARTBEAT" ]; do printf '\0'; done"#, guard(700));
         assert!(beating.output.starts_with("\nthe test timed out after 2 s;"), "{}", beating.output);
     }
 

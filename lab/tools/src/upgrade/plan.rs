@@ -74,6 +74,9 @@ pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Resu
     if stamp.design.is_none() {
         let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
         plan.report.push(format!("  carried   {counts}"));
+        if origin.stamp.files.contains_key(unstamped::GIVEN) && new.contains_key(given::FILE) {
+            plan.report.push("  note      the grader now runs each project on your own earlier projects".to_owned());
+        }
     }
     for name in names {
         let (mine, new) = (mine.get(name), new.get(name));
