@@ -3,6 +3,9 @@
 //! Invariants: a write is durable when it returns, and no write takes effect between the read and the write of a
 //! compare-and-swap. The futures are ready at once.
 
+#[cfg(test)]
+mod race_tests;
+
 use std::sync::{Arc, RwLock};
 
 use proto::kvrpcpb;

@@ -1,21 +1,18 @@
-//! Project 1: the standalone store and the raw commands, graded tests, each over both engines, and one of what a crash leaves.
+//! Project 1: the standalone store and the raw commands. The concurrency tests are in `src/standalone/race_tests.rs`.
 
-#[path = "support/first_look.rs"]
-mod first_look;
 mod support;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
-use std::thread;
-use std::time::Duration;
 
 use bytes::Bytes;
-use first_look::FirstLook;
 use pollster::block_on;
 use proto::kvrpcpb::Context;
-use storage::kv::{AnyStorage, ReadFrom};
+use storage::kv::{KvStorage, ReadFrom, WriteGuard};
 use storage::raw::{Limits, MemoryQuota, RawStore, Scan, value};
-use storage::{CasOutcome, Cf, Cursor, Engine, Error, Modify, Reader, Standalone};
+use storage::{
+    CasOutcome, Cf, CompareAndSwap, Cursor, Durability, Engine, Error, Modify, Reader, RegionReader, Standalone,
+};
 use support::over_both_engines;
 
 over_both_engines!(
@@ -36,6 +33,9 @@ over_both_engines!(
     raw_compare_and_swap_1,
     raw_scan_key_only_1,
     raw_scan_quota_1,
+    snapshot_reader_1,
+    raw_scan_invalid_1,
+    raw_region_1,
 );
 
 const CF: &str = "default";
@@ -93,13 +93,15 @@ fn raw_get_1(engine: &impl Engine) {
     let store = raw_store(engine);
     write(&store, Cf::Raw, "k1", stored("42"));
     assert_eq!(get(&store, "k1").as_deref(), Some(b"42".as_slice()));
+    write(&store, Cf::Raw, "", stored(""));
+    assert_eq!(get(&store, ""), Some(Bytes::new()), "an empty key and an empty value are valid");
 }
 
 /// P1-02: an absent key is "not found", not an error.
 fn raw_get_not_found_1(engine: &impl Engine) {
     let store = raw_store(engine);
     assert_eq!(get(&store, "k1"), None);
-    put(&store, "k10", "a key that only begins like the other");
+    write(&store, Cf::Raw, "k10", stored("v"));
     assert_eq!(get(&store, "k1"), None);
 }
 
@@ -151,6 +153,10 @@ fn raw_scan_1(engine: &impl Engine) {
         write(&store, Cf::Raw, key, stored(value));
     }
     assert_eq!(scan(&store, "k1", 3), pairs(&[("k1", "v1"), ("k2", "v2"), ("k3", "v3")]));
+    assert_eq!(scan(&store, "k1", 0), [], "a limit of 0 gives no pairs");
+    let range = Scan { start_key: "k2".into(), end_key: "k4".into(), limit: 10, ..Scan::default() };
+    let found = block_on(store.scan(&Context::default(), CF, &range));
+    assert_eq!(found, Ok(pairs(&[("k2", "v2"), ("k3", "v3")])), "a scan of [k2, k4)");
 }
 
 /// P1-08: a put shows in the next scan, at its place in the order.
@@ -207,6 +213,9 @@ fn raw_scan_reverse_1(engine: &impl Engine) {
     let last = Scan { limit: 2, reverse: true, ..Scan::default() };
     let found = block_on(store.scan(&Context::default(), CF, &last)).expect("the scan succeeds");
     assert_eq!(found, pairs(&[("k3", "v3"), ("k2", "v2")]));
+    let range = Scan { start_key: "k3".into(), end_key: "k2".into(), ..last };
+    let found = block_on(store.scan(&Context::default(), CF, &range));
+    assert_eq!(found, Ok(pairs(&[("k2", "v2")])), "in reverse, start_key is the exclusive upper bound");
 }
 
 /// P1-12: a write is a list of changes, and the last one of a key counts.
@@ -215,7 +224,10 @@ fn write_batch_1(engine: &impl Engine) {
     let put = |key: &'static str, value| Modify::Put { cf: Cf::Raw, key: key.into(), value: stored(value) };
     let changes = vec![put("k1", "v1"), put("k2", "v2"), Modify::Delete { cf: Cf::Raw, key: "k1".into() }];
     block_on(store.storage().write(&Context::default(), changes, None)).expect("the write succeeds");
-    assert_eq!((get(&store, "k1"), get(&store, "k2")), (None, Some("v2".into())));
+    assert_eq!((read(&store, Cf::Raw, "k1"), read(&store, Cf::Raw, "k2")), (None, Some(stored("v2"))));
+    let changes = vec![Modify::DeleteRange { cf: Cf::Raw, start: "k1".into(), end: "k3".into() }];
+    block_on(store.storage().write(&Context::default(), changes, None)).expect("the write succeeds");
+    assert_eq!(read(&store, Cf::Raw, "k2"), None, "a write must apply a range delete");
 }
 
 /// P1-13: a pair with a time to live is there until its second comes, for every command.
@@ -242,9 +254,11 @@ fn raw_limits_1(engine: &impl Engine) {
     assert_eq!(put("key-5", "v"), Err(too_long.clone()));
     assert_eq!(block_on(store.get(&ctx, CF, b"key-5")), Err(too_long.clone()));
     assert_eq!(block_on(store.delete(&ctx, CF, "key-5".into())), Err(too_long));
-    let too_many = Scan { limit: 11, ..Scan::default() };
-    assert_eq!(block_on(store.scan(&ctx, CF, &too_many)), Err(Error::ScanLimit { limit: 11, max: 10 }));
-    assert_eq!(scan(&store, "", 10), pairs(&[("key4", "8 bytes.")]));
+    let invalid = Err(Error::TransactionalCf { name: "lock".into() });
+    assert_eq!(block_on(store.put(&ctx, "lock", "key4".into(), "v".into(), 0)), invalid, "a put");
+    assert_eq!(block_on(store.delete(&ctx, "lock", "key4".into())), invalid, "a delete");
+    let found = ["key4", "key-5"].map(|key| read(&store, Cf::Raw, key));
+    assert_eq!(found, [Some(stored("8 bytes.")), None], "a rejected request must change nothing");
 }
 
 /// P1-15: a swap succeeds if the value is what the client thinks, and tells what it was.
@@ -258,27 +272,9 @@ fn raw_compare_and_swap_1(engine: &impl Engine) {
     };
     assert_eq!(swap(None, "v1"), (true, None));
     assert_eq!(swap(None, "v2"), (false, Some("v1".into())));
-    assert_eq!(get(&store, "k1"), Some("v1".into()));
+    assert_eq!(read(&store, Cf::Raw, "k1"), Some(stored("v1")));
     assert_eq!(swap(Some("v1"), "v2"), (true, Some("v1".into())));
-    assert_eq!(get(&store, "k1"), Some("v2".into()));
-}
-
-/// P1-16: nobody writes between the look of a swap and its write. A put that comes at this moment is not undone, whichever of the two is first.
-#[test]
-fn raw_swap_beside_put_1() {
-    let ((looked, has_looked), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel());
-    let store = &raw_store(&FirstLook::new(looked, may_go_on));
-    thread::scope(|threads| {
-        threads.spawn(move || {
-            let _or_it_never_will = has_looked.recv_timeout(Duration::from_secs(1));
-            put(store, "k1", "put");
-            let _or_it_is_over = go_on.send(());
-        });
-        let ctx = Context::default();
-        let swap = store.compare_and_swap(&ctx, CF, "k1".into(), "swapped".into(), None, 0);
-        assert!(block_on(swap).expect("the swap is decided").succeeded);
-    });
-    assert_eq!(get(store, "k1"), Some("put".into()), "the swap has undone a put that was acknowledged");
+    assert_eq!(read(&store, Cf::Raw, "k1"), Some(stored("v2")));
 }
 
 /// P1-17: the power fails right after the answer. Only the engine in memory can show that.
@@ -339,4 +335,119 @@ fn raw_scan_quota_1(engine: &impl Engine) {
         exceeding.is_err(),
         "14 bytes of keys and values exceed a quota of 13 bytes, but the scan gave {exceeding:?}"
     );
+    let store = store.with_quota(Arc::new(Quota(AtomicUsize::new(4))));
+    let found = block_on(store.scan(&Context::default(), CF, &Scan { limit: 10, key_only: true, ..Scan::default() }));
+    assert_eq!(found, Ok(pairs(&[("k1", ""), ("k2", "")])), "a key-only scan is charged for its keys only");
+}
+
+fn snapshot_reader_1(engine: &impl Engine) {
+    let store = Standalone::new(engine.clone());
+    let readers = ["v1", "v2"].map(|value| {
+        let put = Modify::Put { cf: Cf::Raw, key: "k1".into(), value: value.into() };
+        engine.write([put].into_iter().collect(), Durability::Sync).expect("the write succeeds");
+        (value, block_on(store.reader(&Context::default(), ReadFrom::Leader)).expect("a reader"))
+    });
+    for (value, region) in readers {
+        assert_eq!(region.reader.get(Cf::Raw, b"k1"), Ok(Some(value.into())), "a reader opened after writing {value}");
+        assert_eq!([region.start_key, region.end_key], ["", ""], "a reader's range must be unbounded");
+    }
+}
+
+#[test]
+fn write_atomic_1() {
+    let engine = support::mem_engine();
+    let put = |cf| Modify::Put { cf, key: "k1".into(), value: vec![0; 1000].into() };
+    engine.faults().set_free_bytes(Some(1500));
+    let changes = vec![put(Cf::Raw), put(Cf::Default)];
+    let result = block_on(raw_store(&*engine).storage().write(&Context::default(), changes, None));
+    assert!(result.is_err(), "the disk has space for one of two changes, but the write gave {result:?}");
+    for cf in [Cf::Raw, Cf::Default] {
+        assert!(engine.get(cf, b"k1") == Ok(None), "a failed write has applied its change to {cf:?}");
+    }
+}
+
+#[test]
+fn swap_durable_1() {
+    let (engine, ctx) = (support::mem_engine(), Context::default());
+    let store = raw_store(&*engine);
+    let swap = |key: &'static str| block_on(store.compare_and_swap(&ctx, CF, key.into(), "v".into(), None, 0));
+    swap("k1").expect("the swap is decided");
+    assert_eq!(engine.durable(Cf::Raw, b"k1"), Some(stored("v")), "a swap must survive a power failure");
+    engine.faults().set_free_bytes(Some(0));
+    swap("k2").expect_err("a swap must fail if its write fails");
+}
+
+#[test]
+fn raw_engine_errors_1() {
+    let (engine, ctx) = (support::mem_engine(), Context::default());
+    let store = raw_store(&*engine);
+    put(&store, "k1", "v");
+    engine.faults().set_free_bytes(Some(0));
+    block_on(store.put(&ctx, CF, "k2".into(), "v".into(), 0)).expect_err("a put must fail if its write fails");
+    block_on(store.delete(&ctx, CF, "k1".into())).expect_err("a delete must fail if its write fails");
+    engine.damage_pairs(Cf::Raw, b"k1", b"k2");
+    block_on(store.get(&ctx, CF, b"k1")).expect_err("a get of a corrupted value must fail");
+}
+
+fn raw_scan_invalid_1(engine: &impl Engine) {
+    let (store, max) = (raw_store(engine), Limits::default().max_scan_limit);
+    let scan = |cf, scan| block_on(store.scan(&Context::default(), cf, &scan));
+    let first = |limit| Scan { limit, ..Scan::default() };
+    assert_eq!(scan("lock", first(1)), Err(Error::TransactionalCf { name: "lock".into() }));
+    assert_eq!(scan(CF, first(max + 1)), Err(Error::ScanLimit { limit: max + 1, max }));
+    let reversed = Scan { start_key: "b".into(), end_key: "a".into(), ..first(1) };
+    assert_eq!(scan(CF, reversed), Err(Error::ReversedRange { lower: "b".into(), upper: "a".into() }));
+}
+
+const REGION_ID: u64 = 7;
+
+/// The storage of the region `[k2, k4)`, with a count of the readers that were opened.
+#[derive(Clone)]
+struct RegionStorage<E: Engine>(Standalone<E>, Arc<AtomicUsize>);
+
+impl<E: Engine> KvStorage for RegionStorage<E> {
+    type Reader = E::Snapshot;
+
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<E::Snapshot>> {
+        assert_eq!(ctx.region_id, REGION_ID, "a read must pass its ctx to the storage");
+        self.1.fetch_add(1, Ordering::Relaxed);
+        Ok(RegionReader { start_key: "k2".into(), end_key: "k4".into(), ..self.0.reader(ctx, from).await? })
+    }
+
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
+        assert_eq!(ctx.region_id, REGION_ID, "a write must pass its ctx to the storage");
+        self.0.write(ctx, modifies, guard).await
+    }
+
+    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
+        self.0.compare_and_swap(ctx, cas).await
+    }
+
+    #[cfg(not(core_only))]
+    fn scoped(&self, _scope: storage::kv::Scope) -> Self {
+        self.clone()
+    }
+
+    #[cfg(not(core_only))]
+    fn replica(&self) -> impl storage::ext::Replica<Self::Reader> {
+        self.0.replica()
+    }
+}
+
+fn raw_region_1(engine: &impl Engine) {
+    for key in ["k1", "k2", "k3", "k4"] {
+        put(&raw_store(engine), key, "v");
+    }
+    let storage = RegionStorage(Standalone::new(engine.clone()), Arc::default());
+    let store = RawStore::new(storage, Limits::default(), Arc::new(|| 1_000));
+    let ctx = Context { region_id: REGION_ID, ..Context::default() };
+    let scan = |scan| block_on(store.scan(&ctx, CF, &Scan { limit: 10, ..scan })).expect("the scan succeeds");
+    let rule = "a scan must stay in its region [k2, k4)";
+    assert_eq!(scan(Scan::default()), pairs(&[("k2", "v"), ("k3", "v")]), "{rule}");
+    assert_eq!(store.storage().1.load(Ordering::Relaxed), 1, "a scan must use one reader");
+    assert_eq!(scan(Scan { reverse: true, ..Scan::default() }), pairs(&[("k3", "v"), ("k2", "v")]), "{rule}");
+    assert_eq!(scan(Scan { start_key: "k4".into(), ..Scan::default() }), [], "{rule}");
+    block_on(store.get(&ctx, CF, b"k4")).expect_err("a get outside the region must fail");
+    assert_eq!(block_on(store.put(&ctx, CF, "k2".into(), "w".into(), 0)), Ok(()));
+    assert_eq!(block_on(store.delete(&ctx, CF, "k2".into())), Ok(()));
 }

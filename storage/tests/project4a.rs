@@ -9,8 +9,8 @@ mod txn_fixture;
 
 use bytes::Bytes;
 use prost::Message;
-use storage::mvcc::{Key, Lock, LockKind, Write, WriteKind};
-use storage::{Cf, Modify};
+use storage::mvcc::{Key, Lock, LockKind, MvccTxn, Write, WriteKind};
+use storage::{Cf, MemEngine, Modify};
 use txn_fixture::{Fixture, long};
 
 fn key(name: &str) -> Key {
@@ -21,30 +21,46 @@ fn lock(start_ts: u64) -> Lock {
     Lock { kind: LockKind::Put as i32, primary: "p".into(), start_ts, ttl: 100, ..Default::default() }
 }
 
-#[test]
-fn put_lock_4a() {
+/// Checks that `method` of transaction 42 appends the `expected` change for each of two keys.
+#[track_caller]
+fn appends(method: impl Fn(&mut MvccTxn<'_, MemEngine>, &Key), expected: impl Fn(Key) -> Modify) {
     let fixture = Fixture::new();
     let mut txn = fixture.txn(42);
-    txn.put_lock(&key("a"), &lock(42));
-    let value = lock(42).encode_to_vec().into();
-    assert_eq!(txn.into_changes(), [Modify::Put { cf: Cf::Lock, key: key("a").encoded().clone(), value }]);
+    method(&mut txn, &key("a"));
+    assert_eq!(txn.changes(), [expected(key("a"))]);
+    method(&mut txn, &key("b"));
+    assert_eq!(txn.changes(), [expected(key("a")), expected(key("b"))], "earlier changes must stay");
+}
+
+#[test]
+fn put_lock_4a() {
+    // A rollback can update the lock of another transaction.
+    for lock in [lock(42), lock(7)] {
+        appends(
+            |txn, key| txn.put_lock(key, &lock),
+            |key| Modify::Put { cf: Cf::Lock, key: key.encoded().clone(), value: lock.encode_to_vec().into() },
+        );
+    }
 }
 
 #[test]
 fn put_write_4a() {
-    let fixture = Fixture::new();
-    let mut txn = fixture.txn(42);
-    txn.put_write(&key("a"), 50, &Write::new(WriteKind::Put, 42));
-    let value = Write::new(WriteKind::Put, 42).encode_to_vec().into();
-    assert_eq!(txn.into_changes(), [Modify::Put { cf: Cf::Write, key: key("a").at(50), value }]);
+    let overlapped =
+        Write { short_value: Some("v".into()), overlapped_rollback: true, ..Write::new(WriteKind::Put, 7) };
+    for (ts, write) in [(50, Write::new(WriteKind::Put, 42)), (42, overlapped)] {
+        appends(
+            |txn, key| txn.put_write(key, ts, &write),
+            |key| Modify::Put { cf: Cf::Write, key: key.at(ts), value: write.encode_to_vec().into() },
+        );
+    }
 }
 
 #[test]
 fn put_value_4a() {
-    let fixture = Fixture::new();
-    let mut txn = fixture.txn(42);
-    txn.put_value(&key("a"), "v".into());
-    assert_eq!(txn.into_changes(), [Modify::Put { cf: Cf::Default, key: key("a").at(42), value: "v".into() }]);
+    appends(
+        |txn, key| txn.put_value(key, "v".into()),
+        |key| Modify::Put { cf: Cf::Default, key: key.at(42), value: "v".into() },
+    );
 }
 
 #[test]
@@ -60,18 +76,12 @@ fn get_lock_4a() {
 
 #[test]
 fn delete_lock_4a() {
-    let fixture = Fixture::new();
-    let mut txn = fixture.txn(42);
-    txn.delete_lock(&key("a"));
-    assert_eq!(txn.into_changes(), [Modify::Delete { cf: Cf::Lock, key: key("a").encoded().clone() }]);
+    appends(|txn, key| txn.delete_lock(key), |key| Modify::Delete { cf: Cf::Lock, key: key.encoded().clone() });
 }
 
 #[test]
 fn delete_value_4a() {
-    let fixture = Fixture::new();
-    let mut txn = fixture.txn(42);
-    txn.delete_value(&key("a"));
-    assert_eq!(txn.into_changes(), [Modify::Delete { cf: Cf::Default, key: key("a").at(42) }]);
+    appends(|txn, key| txn.delete_value(key), |key| Modify::Delete { cf: Cf::Default, key: key.at(42) });
 }
 
 /// Key `a` was written by the transactions 40, committed at 42, and 50, committed at 52.
@@ -168,6 +178,24 @@ fn most_recent_write_4a() {
     fixture.committed("abcdefgh", "v", 60, 62);
     assert_eq!(newest("a"), Some((52, Write::new(WriteKind::Delete, 50))));
     assert_eq!((newest("abcdefg"), newest("")), (None, None), "the beginning of another key's name");
+}
+
+#[test]
+fn read_errors_4a() {
+    let fixture = Fixture::new();
+    for name in ["corrupted", "malformed"] {
+        fixture.put(Cf::Lock, key(name).encoded().clone(), vec![0xff]);
+        fixture.put(Cf::Write, key(name).at(50), vec![0xff]);
+        for cf in [Cf::Lock, Cf::Write] {
+            fixture.engine.damage_pairs(cf, b"c", b"d");
+        }
+        let (txn, key) = (fixture.txn(42), key(name));
+        let rule = |method| format!("{method} must fail on a {name} record");
+        txn.lock(&key).expect_err(&rule("lock"));
+        txn.newest_write(&key).expect_err(&rule("newest_write"));
+        txn.version(&key, 60).expect_err(&rule("version"));
+        txn.own_write(&key).expect_err(&rule("own_write"));
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Project 4B: reading at a timestamp, and the two phases of a commit.
 
+#[path = "project4b/gets.rs"]
+mod gets;
 #[path = "support/histories.rs"]
 mod histories;
 #[path = "support/histories_4b.rs"]
@@ -10,12 +12,9 @@ mod txn_fixture;
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::write_conflict::Reason;
-use proto::kvrpcpb::{
-    CommitRequest, CommitResponse, Context, GetRequest, GetResponse, IsolationLevel, KeyError, Mutation, Op,
-    PrewriteRequest,
-};
+use proto::kvrpcpb::{CommitRequest, CommitResponse, GetRequest, GetResponse, KeyError, Mutation, Op, PrewriteRequest};
 use storage::mvcc::{Lock, LockKind, Write, WriteKind};
-use txn_fixture::{Fixture, keys, locked, long, mutation};
+use txn_fixture::{Fixture, at_ms, keys, locked, long, mutation};
 
 const START: u64 = 100;
 const COMMIT: u64 = 110;
@@ -30,74 +29,6 @@ fn reads(fixture: &Fixture, key: &str, versions: &[(u64, Option<&str>)]) {
         let value = expected.map(long).unwrap_or_default();
         let answer = GetResponse { not_found: expected.is_none(), value, ..Default::default() };
         assert_eq!(get(fixture, key, *version), answer, "{key} at {version}");
-    }
-}
-
-#[test]
-fn get_value_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "v", 50, 54);
-    reads(&fixture, "a", &[(u64::MAX, Some("v"))]);
-}
-
-#[test]
-fn get_value_ts_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "v", 50, 54);
-    reads(&fixture, "a", &[(100, Some("v")), (54, Some("v")), (53, None), (50, None), (0, None)]);
-}
-
-#[test]
-fn get_empty_4b() {
-    reads(&Fixture::new(), "a", &[(u64::MAX, None)]);
-}
-
-#[test]
-fn get_none_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "v", 50, 54);
-    fixture.committed("c", "v", 50, 54);
-    reads(&fixture, "b", &[(u64::MAX, None)]);
-}
-
-#[test]
-fn get_versions_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "1", 50, 54);
-    fixture.committed("a", "2", 60, 64);
-    fixture.committed("a", "3", 66, 70);
-    let versions = [
-        (53, None),
-        (54, Some("1")),
-        (63, Some("1")),
-        (64, Some("2")),
-        (69, Some("2")),
-        (70, Some("3")),
-        (200, Some("3")),
-    ];
-    reads(&fixture, "a", &versions);
-}
-
-#[test]
-fn get_deleted_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "1", 50, 54);
-    fixture.record("a", WriteKind::Delete, 60, 64);
-    fixture.committed("a", "2", 66, 70);
-    reads(&fixture, "a", &[(54, Some("1")), (63, Some("1")), (64, None), (69, None), (70, Some("2"))]);
-}
-
-#[test]
-fn get_locked_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "1", 50, 54);
-    fixture.prewritten("a", "2", 200, 3000);
-    reads(&fixture, "a", &[(55, Some("1")), (199, Some("1"))]);
-    for version in [200, 300] {
-        let answer = get(&fixture, "a", version);
-        let lock = locked(answer.error.clone());
-        assert_eq!((&lock.key[..], &lock.primary_lock[..], lock.lock_version), (&b"a"[..], &b"a"[..], 200));
-        assert!(answer.value.is_empty() && !answer.not_found, "it is not known yet");
     }
 }
 
@@ -163,12 +94,27 @@ fn prewrite_locked_4b() {
 }
 
 #[test]
+fn prewrite_foreign_lock_4b() {
+    let fixture = Fixture::new();
+    for kind in [LockKind::Put, LockKind::Delete, LockKind::Lock, LockKind::Pessimistic] {
+        for theirs in [lock(kind, START - 1), lock(kind, START + 1)] {
+            fixture.locked("a", &theirs);
+            let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "v")])).errors;
+            let found = errors.into_iter().find_map(|error| error.locked);
+            assert_eq!(found, Some(theirs.info("a".into())), "transaction {START} must report a foreign {kind:?} lock");
+        }
+    }
+}
+
+#[test]
 fn prewrite_written_4b() {
     let fixture = Fixture::new();
     fixture.committed("a", "v", 80, 101);
-    let error = refused(&fixture, prewrite(vec![mutation(Op::Put, "a", "w")]));
+    let request = PrewriteRequest { primary_lock: "p".into(), ..prewrite(vec![mutation(Op::Put, "a", "w")]) };
+    let error = refused(&fixture, request);
     let conflict = error.conflict.expect("somebody was faster");
     assert_eq!((conflict.start_ts, conflict.conflict_ts, conflict.conflict_commit_ts), (START, 80, 101));
+    assert_eq!([conflict.key, conflict.primary], ["a", "p"], "a conflict names the user key and the primary");
     assert_eq!(fixture.records(), (1, 0, 1));
     // The transaction was rolled back before its prewrite arrived.
     let fixture = Fixture::new();
@@ -260,6 +206,10 @@ fn single_commit_4b() {
     commits(&fixture, &["b", "c"]);
     assert_eq!(fixture.record_at("b", COMMIT).unwrap().short_value, Some(Bytes::from("s")));
     assert_eq!(fixture.record_at("c", COMMIT).unwrap().kind(), WriteKind::Delete);
+    fixture.prewritten("d", "v", START, 1);
+    let late =
+        CommitRequest { keys: keys(&["d"]), start_version: START, commit_version: at_ms(9), ..Default::default() };
+    assert_eq!(fixture.run(late).error, None, "a lock can be committed after its TTL");
 }
 
 #[test]
@@ -336,38 +286,6 @@ fn lock(kind: LockKind, start_ts: u64) -> Lock {
 }
 
 #[test]
-fn get_lock_kinds_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "old", 50, 54);
-    fixture.locked("a", &lock(LockKind::Delete, START));
-    let is_blocked = get(&fixture, "a", 200).error.is_some_and(|error| error.locked.is_some());
-    assert!(is_blocked, "a get passed the lock of a delete, which may still commit before the get's timestamp");
-    for kind in [LockKind::Lock, LockKind::Pessimistic] {
-        fixture.locked("a", &lock(kind, START));
-        assert!(
-            get(&fixture, "a", 200).value == long("old"),
-            "a {kind:?} lock changes no value, so a get must pass it"
-        );
-    }
-}
-
-#[test]
-fn get_known_outcome_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "old", 50, 54);
-    fixture.prewritten("a", "new", START, 1000);
-    let get = |context| {
-        fixture.run(GetRequest { context: Some(context), key: "a".into(), version: 200, ..Default::default() })
-    };
-    let resolved = get(Context { resolved_locks: vec![START], ..Default::default() });
-    assert!(resolved.value == long("old"), "a get must pass the lock of a transaction in `resolved`");
-    let committed = || get(Context { committed_locks: vec![START], ..Default::default() });
-    assert!(committed().value == long("new"), "a get must return the value of a transaction in `committed`");
-    fixture.locked("a", &lock(LockKind::Delete, START));
-    assert!(committed().not_found, "a get must see the delete of a transaction in `committed`");
-}
-
-#[test]
 fn prewrite_after_delete_4b() {
     let fixture = Fixture::new();
     fixture.committed("a", "old", 50, 54);
@@ -419,6 +337,12 @@ fn prewrite_pessimistic_4b() {
         lock.ttl == 5000,
         "the new lock must keep the pessimistic lock's TTL: pass that lock to put_lock_and_value"
     );
+    assert_eq!(fixture.value_at("a", START), Some(long("new")));
+    for action in [PessimisticAction::SkipPessimisticCheck, PessimisticAction::DoConstraintCheck] {
+        fixture.locked("a", &Lock { kind: LockKind::Pessimistic as i32, ..lock.clone() });
+        assert_eq!(fixture.run(pessimistic_prewrite(action)).errors, [], "{action:?} under the own pessimistic lock");
+        assert_eq!(fixture.lock_on("a"), Some(lock.clone()), "{action:?} must replace the pessimistic lock too");
+    }
     commits(&fixture, &["a"]);
     reads(&fixture, "a", &[(COMMIT, Some("new"))]);
 }
@@ -456,39 +380,11 @@ fn commit_lock_only_4b() {
 fn commit_min_commit_ts_4b() {
     let fixture = Fixture::new();
     fixture.locked("a", &Lock { min_commit_ts: COMMIT + 1, ..lock(LockKind::Delete, START) });
-    let is_expired = commit(&fixture, &["a"]).error.is_some_and(|error| error.commit_ts_expired.is_some());
-    assert!(is_expired, "a commit below the lock's min_commit_ts would change what a reader has already seen");
+    let expired = commit(&fixture, &["a"]).error.and_then(|error| error.commit_ts_expired);
+    let found = expired.map(|error| (error.attempted_commit_ts, error.min_commit_ts));
+    assert_eq!(found, Some((COMMIT, COMMIT + 1)), "a commit below min_commit_ts must fail with commit_ts_expired");
     fixture.locked("a", &Lock { min_commit_ts: COMMIT, ..lock(LockKind::Delete, START) });
     assert!(commit(&fixture, &["a"]).error.is_none(), "a commit at exactly min_commit_ts must succeed");
-}
-
-#[test]
-fn get_passes_lock_4b() {
-    let fixture = Fixture::new();
-    let passes = |key, version| get(&fixture, key, version).value == long("old");
-    for key in ["a", "b"] {
-        fixture.committed(key, "old", 50, 54);
-        fixture.locked(key, &Lock { min_commit_ts: 200, ..lock(LockKind::Delete, START) });
-    }
-    assert!(passes("b", 150) && passes("b", 199), "a get must pass a lock whose min_commit_ts is above its timestamp");
-    assert!(
-        !passes("a", 200) && !passes("a", 201),
-        "a get passed a lock whose min_commit_ts allows a commit at or before the get's timestamp"
-    );
-    assert!(passes("a", u64::MAX), "a get at u64::MAX must pass the lock of a primary, which is not committed yet");
-    assert!(!passes("b", u64::MAX), "a get at u64::MAX passed the lock of a secondary, whose primary may be committed");
-    let context = Some(Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() });
-    let response = fixture.run(GetRequest { context, key: "b".into(), version: 300, ..Default::default() });
-    assert!(response.value == long("old"), "a get whose view `ignores_locks` must pass every lock");
-}
-
-#[test]
-fn get_commit_ts_4b() {
-    let fixture = Fixture::new();
-    fixture.committed("a", "v", 50, 54);
-    let request = GetRequest { key: "a".into(), version: START, need_commit_ts: true, ..Default::default() };
-    let found = fixture.run(request).commit_ts;
-    assert!(found == 54, "a get reported the commit_ts {found} for a version that was committed at 54");
 }
 
 #[test]
@@ -510,6 +406,8 @@ fn prewrite_conflict_reason_4b() {
             "another transaction's {kind:?} record after start_ts must be a write conflict whose reason is Optimistic"
         );
     }
+    let reason = conflict_after(START, Write { overlapped_rollback: true, ..Write::new(WriteKind::Delete, 80) });
+    assert_eq!(reason, Some(Reason::Optimistic), "a record with overlapped_rollback has another start_ts");
 }
 
 #[test]
@@ -535,6 +433,10 @@ fn prewrite_retry_4b() {
     fixture.locked("a", &pushed);
     let errors = fixture.run(PrewriteRequest { lock_ttl: 2000, ..request }).errors;
     assert!(errors.is_empty(), "a retried prewrite must succeed");
+    fixture.locked("b", &Lock { for_update_ts: FOR_UPDATE, ..lock(LockKind::Delete, START) });
+    let mutations = vec![mutation(Op::Del, "b", "")];
+    let request = PrewriteRequest { mutations, ..pessimistic_prewrite(PessimisticAction::DoPessimisticCheck) };
+    assert_eq!(fixture.run(request).errors, [], "a retried pessimistic prewrite must succeed");
     assert!(
         fixture.lock_on("a") == Some(pushed),
         "a retried prewrite must leave its lock unchanged, including a min_commit_ts that a reader has pushed"

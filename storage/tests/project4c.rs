@@ -4,21 +4,17 @@
 mod histories;
 #[path = "support/histories_4c/mod.rs"]
 mod histories_4c;
+#[path = "project4c/scans.rs"]
+mod scans;
 #[path = "support/txn_fixture.rs"]
 mod txn_fixture;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use bytes::Bytes;
-use pollster::block_on;
 use proto::kvrpcpb::{
-    Action, BatchRollbackRequest, BatchRollbackResponse, CheckTxnStatusRequest, CheckTxnStatusResponse, Context,
-    KeyError, KvPair, ResolveLockRequest, ResolveLockResponse, ScanRequest, TxnInfo,
+    Action, BatchRollbackRequest, BatchRollbackResponse, CheckTxnStatusRequest, CheckTxnStatusResponse, CleanupRequest,
+    ResolveLockRequest, ResolveLockResponse, TxnInfo,
 };
-use storage::Error;
-use storage::mvcc::{Lock, LockKind, Scanner, View, Write, WriteKind};
-use storage::raw::MemoryQuota;
-use txn_fixture::{Fixture, at_ms, keys, locked, long};
+use storage::mvcc::{Lock, LockKind, Write, WriteKind};
+use txn_fixture::{Fixture, at_ms, keys};
 
 const START: u64 = 100;
 
@@ -29,6 +25,21 @@ fn rollback(fixture: &Fixture, names: &[&str]) -> BatchRollbackResponse {
 #[track_caller]
 fn rolls_back(fixture: &Fixture, names: &[&str]) {
     assert_eq!(rollback(fixture, names), BatchRollbackResponse::default());
+}
+
+/// Uses `Cleanup`, a given command that calls `roll_back` for one key.
+#[test]
+fn roll_back_key_4c() {
+    let fixture = Fixture::new();
+    fixture.prewritten("locked", "v", START, 1000);
+    fixture.committed("committed", "v", START, 110);
+    for (key, commit_ts) in [("locked", 0), ("unknown", 0), ("committed", 110)] {
+        let response = fixture.run(CleanupRequest { key: key.into(), start_version: START, ..Default::default() });
+        assert_eq!((response.error, response.commit_version), (None, commit_ts), "the outcome on the {key} key");
+        let expected = (commit_ts == 0).then(|| Write::new(WriteKind::Rollback, START));
+        assert_eq!(fixture.record_at(key, START), expected, "the rollback record of the {key} key");
+    }
+    assert_eq!(fixture.records(), (1, 0, 3), "the numbers of values, locks and write records");
 }
 
 #[test]
@@ -83,6 +94,7 @@ fn rollback_duplicate_4c() {
     fixture.record("a", WriteKind::Rollback, START, START);
     rolls_back(&fixture, &["a"]);
     assert_eq!(fixture.records(), (0, 0, 1));
+    assert_eq!(fixture.record_at("a", START), Some(Write::new(WriteKind::Rollback, START)), "it must not change");
 }
 
 #[test]
@@ -148,6 +160,15 @@ fn check_txn_status_committed_4c() {
     let fixture = Fixture::new();
     fixture.committed("a", "v", at_ms(100), at_ms(103));
     assert_eq!(check(&fixture, 200), CheckTxnStatusResponse { commit_version: at_ms(103), ..Default::default() });
+    for resolving_pessimistic_lock in [false, true] {
+        let request = CheckTxnStatusRequest { lock_ts: at_ms(100), resolving_pessimistic_lock, ..late_check() };
+        let found = fixture.run(request).commit_version;
+        assert_eq!(
+            found,
+            at_ms(103),
+            "no rollback_if_not_exist, resolving_pessimistic_lock {resolving_pessimistic_lock}"
+        );
+    }
 }
 
 #[test]
@@ -157,7 +178,7 @@ fn check_txn_status_no_lock_no_write_4c() {
     assert_eq!((check(&fixture, 101), fixture.records()), (expected, (0, 0, 1)));
     let only_asks = CheckTxnStatusRequest { primary_key: "b".into(), lock_ts: at_ms(100), ..Default::default() };
     let error = fixture.run(only_asks).error.expect("it may still come");
-    assert!(error.txn_not_found.is_some());
+    assert_eq!(error.txn_not_found.map(|error| (error.start_ts, error.primary_key)), Some((at_ms(100), "b".into())));
     assert_eq!(fixture.records(), (0, 0, 1));
 }
 
@@ -228,74 +249,6 @@ fn resolve_rollback_written_4c() {
     resolve(&fixture, 0);
     assert_eq!(fixture.records(), (1, 1, 3));
     assert!(fixture.record_at("a", START).is_some_and(|write| write.kind() == WriteKind::Rollback));
-}
-
-fn scan(fixture: &Fixture, start: &str, limit: u32, version: u64) -> Vec<KvPair> {
-    let request = ScanRequest { start_key: start.to_owned().into(), limit, version, ..Default::default() };
-    let answer = fixture.run(request);
-    assert_eq!(answer.error, None);
-    answer.pairs
-}
-
-fn names(pairs: &[KvPair]) -> String {
-    pairs.iter().map(|pair| String::from_utf8_lossy(&pair.key).into_owned()).collect::<Vec<_>>().join(" ")
-}
-
-/// Eleven keys, `a` to `k`, committed at 50 and later.
-fn eleven_keys() -> Fixture {
-    let fixture = Fixture::new();
-    for (index, name) in ('a'..='k').enumerate() {
-        fixture.committed(&name.to_string(), &format!("value {name}"), 40, 50 + index as u64);
-    }
-    fixture
-}
-
-#[test]
-fn scan_empty_4c() {
-    assert_eq!(scan(&Fixture::new(), "", 100, START), []);
-    assert_eq!(scan(&eleven_keys(), "l", 100, START), []);
-}
-
-#[test]
-fn scan_limit_zero_4c() {
-    assert_eq!(scan(&eleven_keys(), "a", 0, START), []);
-}
-
-#[test]
-fn scan_all_4c() {
-    let fixture = eleven_keys();
-    let pairs = scan(&fixture, "", 100, START);
-    assert_eq!(names(&pairs), "a b c d e f g h i j k");
-    assert_eq!((&pairs[0].value, &pairs[10].value), (&long("value a"), &long("value k")));
-    assert_eq!(names(&scan(&fixture, "", 100, 52)), "a b c", "the others come later");
-    // From the other end: the upper bound does not belong to it.
-    let backward = |start: &'static str, end: &'static str, limit| {
-        let (start_key, end_key) = (Bytes::from_static(start.as_bytes()), Bytes::from_static(end.as_bytes()));
-        let request = ScanRequest { start_key, end_key, limit, version: START, reverse: true, ..Default::default() };
-        names(&fixture.run(request).pairs)
-    };
-    assert_eq!((backward("", "h", 100), backward("d", "", 2)), ("k j i h".to_owned(), "c b".to_owned()));
-}
-
-#[test]
-fn scan_limit_4c() {
-    let pairs = scan(&eleven_keys(), "b", 6, START);
-    assert_eq!(names(&pairs), "b c d e f g");
-}
-
-#[test]
-fn scan_deleted_4c() {
-    let fixture = eleven_keys();
-    fixture.record("c", WriteKind::Delete, 101, 105);
-    fixture.committed("c", "again", 110, 120);
-    let names_at = |version| names(&scan(&fixture, "b", 3, version));
-    assert_eq!((names_at(100), names_at(105)), ("b c d".to_owned(), "b d e".to_owned()));
-    assert_eq!(scan(&fixture, "c", 1, 120)[0].value, long("again"));
-    // A locked key does not end the scan.
-    fixture.prewritten("d", "open", 130, 1000);
-    let pairs = scan(&fixture, "c", 3, 140);
-    assert_eq!(names(&pairs), "c d e");
-    assert_eq!(locked(pairs[1].error.as_deref().cloned()).lock_version, 130);
 }
 
 const TTL: u64 = 8;
@@ -484,87 +437,6 @@ fn resolve_lock_kinds_4c() {
         resolve(&fixture, 0);
         assert!(is_rolled_back(&fixture, "a", START), "ResolveLock must roll back a {kind:?} lock like any other");
     }
-}
-
-/// Keys `a` to `d` have the value `old` and one lock of each kind. `e` has only a lock, and `f` only a value.
-fn keys_with_locks() -> Fixture {
-    let fixture = Fixture::new();
-    for (key, kind) in ["a", "b", "c", "d"].into_iter().zip(LOCK_KINDS) {
-        fixture.committed(key, "old", 50, 54);
-        fixture.locked(key, &lock(kind, START));
-    }
-    fixture.prewritten("e", "new", START, TTL);
-    fixture.committed("f", "old", 50, 54);
-    fixture
-}
-
-fn scan_at(version: u64) -> ScanRequest {
-    ScanRequest { version, limit: 100, ..Default::default() }
-}
-
-#[track_caller]
-fn scan_returns(request: ScanRequest, expected: &str, rule: &str) {
-    let row = |pair: &KvPair| {
-        let value = String::from_utf8_lossy(&pair.value);
-        let value = if pair.error.is_some() { "locked" } else { value.trim_end_matches('.') };
-        format!("{}={value}", pair.key.escape_ascii())
-    };
-    let found = keys_with_locks().run(request).pairs.iter().map(row).collect::<Vec<_>>().join(" ");
-    assert!(found == expected, "{rule}: the scan returned [{found}] instead of [{expected}]");
-}
-
-#[test]
-fn scan_locks_4c() {
-    let rule = "the lock of a put or delete blocks a scan, also on a key without a version";
-    scan_returns(scan_at(START), "a=locked b=locked c=old d=old e=locked f=old", rule);
-    scan_returns(scan_at(START - 1), "a=old b=old c=old d=old f=old", "a lock with a later start_ts is ignored");
-    scan_returns(ScanRequest { limit: 3, ..scan_at(START) }, "a=locked b=locked c=old", "locked keys count as pairs");
-    scan_returns(ScanRequest { key_only: true, limit: 2, ..scan_at(60) }, "a= b=", "key_only leaves the values out");
-}
-
-#[test]
-fn scan_known_outcome_4c() {
-    let with = |context| ScanRequest { context: Some(context), ..scan_at(200) };
-    let resolved = with(Context { resolved_locks: vec![START], ..Default::default() });
-    scan_returns(resolved, "a=old b=old c=old d=old f=old", "the locks of a transaction in `resolved` are ignored");
-    let committed = with(Context { committed_locks: vec![START], ..Default::default() });
-    let rule = "the puts and deletes of a transaction in `committed` are read from its locks";
-    scan_returns(committed, "a=new c=old d=old e=new f=old", rule);
-}
-
-#[test]
-fn scan_commit_ts_4c() {
-    let fixture = keys_with_locks();
-    let view = View::of(&Context { committed_locks: vec![START], ..Default::default() }, 200);
-    let mut scanner = Scanner::new(&fixture.engine, &view, (&[], &[]), false, false).unwrap();
-    for (expected, source) in [(0, "a committed transaction's lock"), (54, "a version that was committed at 54")] {
-        let found = scanner.next_row().unwrap().and_then(|row| row.found.ok()).map(|(commit_ts, _)| commit_ts);
-        assert!(found == Some(expected), "a row that is read from {source} must have the commit_ts {expected}");
-    }
-}
-
-/// A memory quota with this many bytes left.
-struct Quota(AtomicUsize);
-
-impl MemoryQuota for Quota {
-    fn take(&self, bytes: usize) -> storage::Result<()> {
-        let left = self.0.load(Ordering::Relaxed).checked_sub(bytes);
-        self.0.store(left.ok_or_else(|| Error::server_is_busy("the quota is exhausted"))?, Ordering::Relaxed);
-        Ok(())
-    }
-}
-
-#[test]
-fn scan_quota_4c() {
-    let fixture = keys_with_locks();
-    let fits = |request: &ScanRequest, bytes: usize| {
-        block_on(fixture.store.try_run(&Context::default(), request.clone(), &Quota(bytes.into()))).is_ok()
-    };
-    let (values, size) = (ScanRequest { limit: u32::MAX, ..scan_at(60) }, 5 * (1 + long("old").len()));
-    assert!(fits(&values, 2 * size), "a scan of {size} bytes must fit into twice that quota, however high its limit");
-    assert!(!fits(&values, size - 1), "a scan must charge input.quota for keys and values, and fail if that fails");
-    let one_lock = ScanRequest { limit: 1, ..scan_at(START) };
-    assert!(!fits(&one_lock, size_of::<KeyError>()), "a scan must charge input.quota with size_of_error for a lock");
 }
 
 #[test]

@@ -7,25 +7,34 @@ use coprocessor::batch::{ROWS, Type};
 use coprocessor::datum::Datum;
 use coprocessor::decimal::Decimal;
 use coprocessor::row::{self, Found, Row};
-use coprocessor::{Pair, Pairs, Result, Source, run};
+use coprocessor::{Error, Pair, Pairs, Result, Source, run};
 use proto::coprocessor::KeyRange;
-use proto::tipb::{ByItem, ExecType, Executor, ExprType, Limit, Selection, TopN};
+use proto::tipb::{ByItem, ExecType, Executor, ExprType, Limit, SelectResponse, Selection, TopN};
 
 use super::support::*;
 
 /// The function "less than" of integers.
 const LESS: i32 = 100;
+/// The sum of two integers.
+const PLUS: i32 = 203;
+/// MySQL's error code for an overflow.
+const OUT_OF_RANGE: i32 = 1690;
 
 /// A handle, an integer, a number, a text.
 fn record(handle: i64, int: Option<i64>, name: &str) -> Vec<Datum> {
     vec![Datum::Int(handle), int.map_or(Datum::Null, Datum::Int), Datum::Null, Datum::Text(name.to_owned().into())]
 }
 
-/// What the table's rows become. The first `columns` columns are wanted.
+/// Runs `executors` on a scan of the table, and requests the first `columns` columns.
+fn execute(table: &[Vec<Datum>], executors: Vec<Executor>, columns: u32) -> Result<SelectResponse> {
+    let mut request = plan([vec![table_scan(false)], executors].concat(), &Vec::from_iter(0..columns));
+    request.collect_execution_summaries = true;
+    run(&request, ranges(&[]), &Table::of(table), |_| Ok(()))
+}
+
+/// The rows of a plan that must succeed.
 fn answer(table: &[Vec<Datum>], executors: Vec<Executor>, columns: u32) -> Vec<Vec<Datum>> {
-    let wanted: Vec<u32> = (0..columns).collect();
-    let executors = [vec![table_scan(false)], executors].concat();
-    rows(&run(&plan(executors, &wanted), ranges(&[]), &Table::of(table), |_| Ok(())).unwrap(), columns as usize)
+    rows(&execute(table, executors, columns).unwrap(), columns as usize)
 }
 
 fn handles(rows: Vec<Vec<Datum>>) -> Vec<i64> {
@@ -34,7 +43,11 @@ fn handles(rows: Vec<Vec<Datum>>) -> Vec<i64> {
 }
 
 fn less_than(bound: i64) -> Executor {
-    let selection = Some(Selection { conditions: vec![call(LESS, [column(1), int(bound)])] });
+    selection(vec![call(LESS, [column(1), int(bound)])])
+}
+
+fn selection(conditions: Vec<Expr>) -> Executor {
+    let selection = Some(Selection { conditions });
     Executor { tp: ExecType::TypeSelection as i32, selection, ..Default::default() }
 }
 
@@ -53,6 +66,8 @@ fn selection_5() {
     let table = [record(1, Some(5), ""), record(2, Some(9), ""), record(3, None, ""), record(4, Some(-5), "")];
     assert_eq!(handles(answer(&table, vec![less_than(6)], 1)), [1, 4], "null is less than nothing");
     assert_eq!(handles(answer(&table, vec![less_than(6), less_than(0)], 1)), [4]);
+    let between = selection(vec![call(LESS, [int(0), column(1)]), call(LESS, [column(1), int(6)])]);
+    assert_eq!(handles(answer(&table, vec![between], 1)), [1], "a row must satisfy both conditions");
 }
 
 #[test]
@@ -60,6 +75,8 @@ fn selection_goes_on_5() {
     let last = 3 * ROWS as i64;
     let table: Vec<_> = (0..=last).map(|handle| record(handle, Some(last - handle), "")).collect();
     assert_eq!(handles(answer(&table, vec![less_than(1)], 1)), [last]);
+    let batches = execute(&table, vec![less_than(1)], 1).unwrap().execution_summaries[1].num_iterations;
+    assert_eq!(batches, Some(1), "one matching row is one batch: a selection must not return empty batches");
 }
 
 #[test]
@@ -112,10 +129,22 @@ fn row_5() {
         let written =
             row::write(vec![(id, Datum::Int(-300)), (3, Datum::Null), (5, Datum::Int(1)), (2, Datum::Int(9))]);
         let row = Row::parse(&written).unwrap();
-        let found = [2, 3, 4, 5, id.into(), i64::from(id) + 1, -1].map(|id| row.get(id, Type::INT).unwrap());
+        let found = [2, 3, 4, 5, id.into(), i64::from(id) + 1, -2].map(|id| row.get(id, Type::INT).unwrap());
         let expected =
             [value(9), Found::Value(Datum::Null), Found::Absent, value(1), value(-300), Found::Absent, Found::Absent];
         assert_eq!(found, expected, "id {id}");
+    }
+    let written = row::write(vec![(1, Datum::Text(vec![b'x'; 70_000].into())), (2, Datum::Int(9))]);
+    assert_eq!(Row::parse(&written).unwrap().get(2, Type::INT).unwrap(), value(9), "an offset above 65,535");
+}
+
+#[test]
+fn row_malformed_5() {
+    for (start, end) in [(1, 3), (2, 1)] {
+        // Columns 1 and 2, their end offsets, and two bytes of values.
+        let written = [0x80, 0, 2, 0, 0, 0, 1, 2, start, 0, end, 0, b'a', b'b'];
+        let found = Row::parse(&written).unwrap().get(2, Type::TEXT);
+        assert!(matches!(found, Err(Error::Malformed(_))), "the offsets {start}..{end} in two bytes gave {found:?}");
     }
 }
 
@@ -130,6 +159,36 @@ fn sum_types_5() {
         let found = answer(&table, vec![aggregation([aggregate(ExprType::Sum, value)], [])], 1);
         assert!(found == [[expected.clone()]], "the SUM of three times {case} is {expected:?}, not {found:?}");
     }
+    let sum = |value| answer(&table[..1], vec![aggregation([aggregate(ExprType::Sum, value)], [])], 1);
+    assert_eq!(sum(uint(u64::MAX)), [[Datum::Uint(u64::MAX)]], "an unsigned integer can exceed i64::MAX");
+    assert_eq!(sum(column(2)), [[Datum::Null]], "the SUM of a float column with only NULL is NULL");
+}
+
+#[test]
+fn sum_errors_5() {
+    let table = [record(1, None, "a"), record(2, None, "b")];
+    let sum = |value| execute(&table, vec![aggregation([aggregate(ExprType::Sum, value)], [])], 1);
+    // Doubling ends at a decimal that cannot be added to itself.
+    let huge = std::iter::successors(Some(Decimal::new(1, 0)), |value| value.plus(value)).last().unwrap();
+    let mut encoded = Vec::new();
+    huge.write(&mut encoded);
+    let error = sum(Expr { val: encoded.into(), ..decimal(0, 0) }).unwrap().error;
+    assert_eq!(error.map(|error| error.code), Some(OUT_OF_RANGE), "a decimal overflow must fail with out_of_range");
+    let found = sum(column(3));
+    assert!(matches!(found, Err(Error::Unsupported(_))), "a SUM of text is unsupported, but gave {found:?}");
+}
+
+#[test]
+fn executor_errors_5() {
+    let overflow = || selection(vec![call(PLUS, [column(1), int(1)])]);
+    for (executors, rule) in [
+        (vec![overflow()], "a selection must return the error of a condition"),
+        (vec![overflow(), less_than(0)], "a selection must return the error of its input"),
+        (vec![overflow(), limit(1)], "a limit must return the error of its input"),
+    ] {
+        let error = execute(&[record(1, Some(i64::MAX), "")], executors, 1).unwrap().error;
+        assert_eq!(error.map(|error| error.code), Some(OUT_OF_RANGE), "{rule}");
+    }
 }
 
 #[test]
@@ -142,6 +201,8 @@ fn aggregates_around_null_5() {
     assert_eq!(of(ExprType::Min, null_first), [[Datum::Int(3)]], "MIN must ignore a NULL in the first row");
     assert_eq!(of(ExprType::Max, null_first), [[Datum::Int(5)]], "MAX must ignore a NULL in the first row");
     assert_eq!(of(ExprType::First, null_second), [[Datum::Int(3)]], "FIRST must keep the first row's value");
+    assert_eq!(of(ExprType::Sum, null_second), [[Datum::Int(8)]], "SUM must ignore a NULL between two values");
+    assert_eq!(of(ExprType::Min, [Some(5), None, Some(3)]), [[Datum::Int(3)]], "MIN must take a later, smaller value");
 }
 
 /// A table, or a range of it, with a count of the rows that were read.
@@ -173,7 +234,8 @@ impl<T: Pairs> Pairs for Counted<'_, T> {
 fn limit_stops_reading_5() {
     let table: Vec<_> = (0..4 * ROWS as i64).map(|handle| record(handle, Some(0), "")).collect();
     let read = Cell::new(0);
-    let request = plan(vec![table_scan(false), less_than(1), limit(1)], &[0]);
+    let mut request = plan(vec![table_scan(false), less_than(1), limit(1)], &[0]);
+    request.collect_execution_summaries = true;
     let response = run(&request, ranges(&[]), &Counted(Table::of(&table), &read), |_| Ok(())).unwrap();
     assert_eq!(handles(rows(&response, 1)), [0], "a limit of 1 must return the first row");
     assert!(
@@ -181,4 +243,6 @@ fn limit_stops_reading_5() {
         "a limit of 1 read all {} rows of the table: it must stop reading its input when it is reached",
         table.len()
     );
+    let batches = response.execution_summaries[1].num_iterations;
+    assert_eq!(batches, Some(1), "a limit of 1 must take only one batch from its input");
 }

@@ -1,0 +1,175 @@
+//! Project 4C: scans.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use pollster::block_on;
+use proto::kvrpcpb::{Context, KeyError, KvPair, ScanRequest};
+use storage::mvcc::{Scanner, View, WriteKind};
+use storage::raw::{MemoryQuota, Unlimited};
+use storage::{Cf, Error};
+
+use super::txn_fixture::{Fixture, locked, long};
+use super::{LOCK_KINDS, START, TTL, lock};
+
+fn scan(fixture: &Fixture, start: &str, limit: u32, version: u64) -> Vec<KvPair> {
+    let request = ScanRequest { start_key: start.to_owned().into(), limit, version, ..Default::default() };
+    let answer = fixture.run(request);
+    assert_eq!(answer.error, None);
+    answer.pairs
+}
+
+fn names(pairs: &[KvPair]) -> String {
+    pairs.iter().map(|pair| String::from_utf8_lossy(&pair.key).into_owned()).collect::<Vec<_>>().join(" ")
+}
+
+/// Eleven keys, `a` to `k`, committed at 50 and later.
+fn eleven_keys() -> Fixture {
+    let fixture = Fixture::new();
+    for (index, name) in ('a'..='k').enumerate() {
+        fixture.committed(&name.to_string(), &format!("value {name}"), 40, 50 + index as u64);
+    }
+    fixture
+}
+
+#[test]
+fn scan_empty_4c() {
+    assert_eq!(scan(&Fixture::new(), "", 100, START), []);
+    assert_eq!(scan(&eleven_keys(), "l", 100, START), []);
+}
+
+#[test]
+fn scan_limit_zero_4c() {
+    assert_eq!(scan(&eleven_keys(), "a", 0, START), []);
+}
+
+#[test]
+fn scan_all_4c() {
+    let fixture = eleven_keys();
+    let pairs = scan(&fixture, "", 100, START);
+    assert_eq!(names(&pairs), "a b c d e f g h i j k");
+    assert_eq!((&pairs[0].value, &pairs[10].value), (&long("value a"), &long("value k")));
+    assert_eq!(names(&scan(&fixture, "", 100, 52)), "a b c", "the others come later");
+    // From the other end: the upper bound does not belong to it.
+    let backward = |start: &'static str, end: &'static str, limit| {
+        let (start_key, end_key) = (Bytes::from_static(start.as_bytes()), Bytes::from_static(end.as_bytes()));
+        let request = ScanRequest { start_key, end_key, limit, version: START, reverse: true, ..Default::default() };
+        names(&fixture.run(request).pairs)
+    };
+    assert_eq!((backward("", "h", 100), backward("d", "", 2)), ("k j i h".to_owned(), "c b".to_owned()));
+}
+
+#[test]
+fn scan_limit_4c() {
+    let pairs = scan(&eleven_keys(), "b", 6, START);
+    assert_eq!(names(&pairs), "b c d e f g");
+}
+
+#[test]
+fn scan_deleted_4c() {
+    let fixture = eleven_keys();
+    fixture.record("c", WriteKind::Delete, 101, 105);
+    fixture.committed("c", "again", 110, 120);
+    let names_at = |version| names(&scan(&fixture, "b", 3, version));
+    assert_eq!((names_at(100), names_at(105)), ("b c d".to_owned(), "b d e".to_owned()));
+    assert_eq!(scan(&fixture, "c", 1, 120)[0].value, long("again"));
+    // A locked key does not end the scan.
+    fixture.prewritten("d", "open", 130, 1000);
+    let pairs = scan(&fixture, "c", 3, 140);
+    assert_eq!(names(&pairs), "c d e");
+    let lock = locked(pairs[1].error.as_deref().cloned());
+    assert_eq!((lock.key, lock.lock_version), ("d".into(), 130), "a lock is reported with its user key");
+}
+
+/// Keys `a` to `d` have the value `old` and one lock of each kind. `e` has only a lock, and `f` only a value.
+fn keys_with_locks() -> Fixture {
+    let fixture = Fixture::new();
+    for (key, kind) in ["a", "b", "c", "d"].into_iter().zip(LOCK_KINDS) {
+        fixture.committed(key, "old", 50, 54);
+        fixture.locked(key, &lock(kind, START));
+    }
+    fixture.prewritten("e", "new", START, TTL);
+    fixture.committed("f", "old", 50, 54);
+    fixture
+}
+
+fn scan_at(version: u64) -> ScanRequest {
+    ScanRequest { version, limit: 100, ..Default::default() }
+}
+
+#[track_caller]
+fn scan_returns(request: ScanRequest, expected: &str, rule: &str) {
+    let row = |pair: &KvPair| {
+        let value = String::from_utf8_lossy(&pair.value);
+        let value = if pair.error.is_some() { "locked" } else { value.trim_end_matches('.') };
+        format!("{}={value}", pair.key.escape_ascii())
+    };
+    let found = keys_with_locks().run(request).pairs.iter().map(row).collect::<Vec<_>>().join(" ");
+    assert!(found == expected, "{rule}: the scan returned [{found}] instead of [{expected}]");
+}
+
+#[test]
+fn scan_locks_4c() {
+    let rule = "the lock of a put or delete blocks a scan, also on a key without a version";
+    scan_returns(scan_at(START), "a=locked b=locked c=old d=old e=locked f=old", rule);
+    scan_returns(scan_at(START - 1), "a=old b=old c=old d=old f=old", "a lock with a later start_ts is ignored");
+    scan_returns(ScanRequest { limit: 3, ..scan_at(START) }, "a=locked b=locked c=old", "locked keys count as pairs");
+    scan_returns(ScanRequest { key_only: true, limit: 2, ..scan_at(60) }, "a= b=", "key_only leaves the values out");
+    scan_returns(ScanRequest { limit: 2, ..scan_at(u64::MAX) }, "a=old b=locked", "u64::MAX passes only a primary");
+}
+
+#[test]
+fn scan_known_outcome_4c() {
+    let with = |context| ScanRequest { context: Some(context), ..scan_at(200) };
+    let resolved = with(Context { resolved_locks: vec![START], ..Default::default() });
+    scan_returns(resolved, "a=old b=old c=old d=old f=old", "the locks of a transaction in `resolved` are ignored");
+    let committed = with(Context { committed_locks: vec![START], ..Default::default() });
+    let rule = "the puts and deletes of a transaction in `committed` are read from its locks";
+    scan_returns(committed, "a=new c=old d=old e=new f=old", rule);
+}
+
+#[test]
+fn scan_commit_ts_4c() {
+    let fixture = keys_with_locks();
+    let view = View::of(&Context { committed_locks: vec![START], ..Default::default() }, 200);
+    let mut scanner = Scanner::new(&fixture.engine, &view, (&[], &[]), false, false).unwrap();
+    for (expected, source) in [(0, "a committed transaction's lock"), (54, "a version that was committed at 54")] {
+        let found = scanner.next_row().unwrap().and_then(|row| row.found.ok()).map(|(commit_ts, _)| commit_ts);
+        assert!(found == Some(expected), "a row that is read from {source} must have the commit_ts {expected}");
+    }
+}
+
+/// A memory quota with this many bytes left.
+struct Quota(AtomicUsize);
+
+impl MemoryQuota for Quota {
+    fn take(&self, bytes: usize) -> storage::Result<()> {
+        let left = self.0.load(Ordering::Relaxed).checked_sub(bytes);
+        self.0.store(left.ok_or_else(|| Error::server_is_busy("the quota is exhausted"))?, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+#[test]
+fn scan_quota_4c() {
+    let fixture = keys_with_locks();
+    let fits = |request: &ScanRequest, bytes: usize| {
+        block_on(fixture.store.try_run(&Context::default(), request.clone(), &Quota(bytes.into()))).is_ok()
+    };
+    let (values, size) = (ScanRequest { limit: u32::MAX, ..scan_at(60) }, 5 * (1 + long("old").len()));
+    assert!(fits(&values, 2 * size), "a scan of {size} bytes must fit into twice that quota, however high its limit");
+    assert!(!fits(&values, size - 1), "a scan must charge input.quota for keys and values, and fail if that fails");
+    let one_lock = ScanRequest { limit: 1, ..scan_at(START) };
+    assert!(!fits(&one_lock, size_of::<KeyError>()), "a scan must charge input.quota with size_of_error for a lock");
+}
+
+#[test]
+fn scan_corrupted_4c() {
+    for cf in [Cf::Default, Cf::Write] {
+        let fixture = eleven_keys();
+        assert_eq!(fixture.engine.damage_pairs(cf, b"c", b"d"), 1);
+        let result = block_on(fixture.store.try_run(&Context::default(), scan_at(START), &Unlimited));
+        let found = result.map(|response| names(&response.pairs));
+        assert!(found.is_err(), "key c is corrupted in {cf:?}, but the scan gave {found:?}");
+    }
+}
