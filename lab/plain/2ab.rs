@@ -32,9 +32,10 @@ while let Some(to) = self.next_follower(id) {
 let next = progress.next;
 let before = self.log.term(next - 1);
 let entries = self.log.entries(next, self.config.max_size_per_msg);
-let (Ok(log_term), Ok(entries)) = (before, entries) else {
+if matches!(before, Err(Error::Compacted { .. })) || matches!(entries, Err(Error::Compacted { .. })) {
     return self.send_snapshot(to);
-};
+}
+let (Ok(log_term), Ok(entries)) = (before, entries) else { return false };
 let mut append = self.message(MessageType::MsgAppend, to);
 append.index = next - 1;
 append.log_term = log_term;

@@ -349,7 +349,7 @@ impl<S: Storage> Raft<S> {
         let last_index = self.log.last_index();
         let Some(progress) = self.tracker.get_mut(response.from) else { return };
         progress.recent_active = true;
-        // lab:begin 2AB replication::handle_heartbeat_response  hint="afterwards a follower that lags or is being probed has been sent an AppendEntries, even if it was paused, so no lost message stalls replication"
+        // lab:begin 2AB replication::handle_heartbeat_response  hint="afterwards a follower that lags has been sent an AppendEntries, even if it was paused, so no lost message stalls replication"
         progress.paused = false;
         if progress.matched < last_index || progress.state == ProgressState::Probe {
             self.send_append(response.from, true);

@@ -161,3 +161,11 @@ impl<S: Storage> Raft<S> {
         }
     }
 }
+
+#[cfg(test)]
+impl Transfer {
+    /// A new transfer, for a test that must not depend on [`Raft::transfer_leader`].
+    pub(crate) fn with_target(to: u64) -> Self {
+        Transfer { to, elapsed: 0 }
+    }
+}

@@ -115,12 +115,14 @@ fn leader_election_in_one_round_rpc_2aa() {
         let mut node = node(1, &(1..=size).collect::<Vec<_>>());
         node.raw.campaign().expect("an order");
         node.settle();
-        for (id, granted) in &votes {
+        // The network duplicates every response.
+        for (id, granted) in votes.iter().chain(&votes) {
             let answer = message(MessageType::MsgRequestVoteResponse, *id, 1, node.raw.raft.term());
             node.step(Message { reject: !granted, ..answer });
         }
         let raft = &node.raw.raft;
-        assert_eq!((raft.is_leader(), raft.term()), (wins, 1), "{size} nodes, votes {votes:?}");
+        assert_eq!((raft.is_leader(), raft.term()), (wins, 1), "{size} nodes, votes {votes:?}, each received twice");
+        assert_eq!(raft.leader_id(), u64::from(wins), "the known leader with {size} nodes, votes {votes:?}");
         let undecided = votes.is_empty() && !wins;
         assert!(!undecided || raft.role() == Role::Candidate, "{size} nodes: nothing decided yet");
     }
@@ -176,6 +178,15 @@ fn vote_gives_time_2aa() {
     assert_eq!((node.raw.raft.role(), node.raw.raft.vote()), (Role::Follower, 2), "the candidate may have won");
     node.ticks(ELECTION_TICK);
     assert_eq!(node.raw.raft.role(), Role::Candidate, "nobody has");
+
+    for (vote, index, reason) in [(3, 2, "an earlier vote"), (0, 1, "an outdated log")] {
+        let mut node = node_with_log(1, &[1, 2, 3], &[1, 1], 2);
+        node.raft().vote = vote;
+        node.ticks(5);
+        node.step(Message { index, log_term: 1, ..message(MessageType::MsgRequestVote, 2, 1, 2) });
+        let state = (node.raw.raft.election_elapsed, node.raw.raft.vote);
+        assert_eq!(state, (5, vote), "a rejection for {reason} must not change (election_elapsed, vote)");
+    }
 }
 
 #[test]
@@ -277,21 +288,28 @@ fn leader_empty_entry_2aa() {
     assert_eq!((log.last_index(), log.last_term()), (3, 3));
     let appended = log.entries(3, u64::MAX).expect("it was appended");
     assert!(appended.len() == 1 && appended[0].data.is_empty());
+    let raft = node.raft();
+    let state = (raft.role, raft.term, raft.leader_id, raft.vote);
+    assert_eq!(state, (Role::Leader, 3, 1, 1), "a new leader's (role, term, leader, vote)");
+    let progress: Vec<_> = raft.tracker.iter().map(|(_, it)| (it.matched, it.next)).collect();
+    assert_eq!(progress[1..], [(0, 3); 2], "the followers' (matchIndex, nextIndex), with the no-op at index 3");
+    assert!(progress[0].0 < 3, "entry 3 is not durable, but the leader's own matchIndex is {}", progress[0].0);
 }
 
 /// A follower commits no entry that may differ from the leader's. A read waits for the answer to this very heartbeat, and knows it by its context.
 #[test]
 fn heartbeat_commit_2aa() {
-    for (matched, committed, told) in [(0, 2, 0), (1, 2, 1), (3, 2, 2)] {
+    for (matched, to_send, commit) in [(0, 2, 0), (1, 2, 1), (3, 2, 2)] {
         let mut node = node_with_log(1, &[1, 2, 3], &[1, 1, 1], 1);
         node.force_leader();
         let raft = node.raft();
-        raft.log.commit_to(committed);
+        raft.log.commit_to(3);
+        (raft.config.tell_only_applied, raft.visible) = (true, to_send);
         raft.tracker.get_mut(2).expect("a member").maybe_update(matched);
         raft.send_heartbeat(2, "read".into());
         let heartbeat = message(MessageType::MsgHeartbeat, 1, 2, 2);
-        let expected = Message { commit: told, context: "read".into(), ..heartbeat };
-        assert_eq!(node.settle(), [expected], "the follower has {matched}, {committed} is committed");
+        let expected = Message { commit, context: "read".into(), ..heartbeat };
+        assert_eq!(node.settle(), [expected], "matchIndex is {matched}, and commit_to_send() is {to_send}");
     }
     let mut node = node_with_log(2, &[1, 2, 3], &[1, 1, 1], 1);
     let heartbeat = message(MessageType::MsgHeartbeat, 1, 2, 1);
@@ -316,6 +334,15 @@ fn vote_from_any_state_2aa() {
         assert_eq!(answers, [message(MessageType::MsgRequestVoteResponse, 1, 2, term)], "{role:?} grants");
         let raft = &node.raw.raft;
         assert_eq!((raft.role(), raft.term(), raft.vote()), (Role::Follower, term, 2));
+    }
+}
+
+#[test]
+fn log_up_to_date_2aa() {
+    let mut node = node_with_log(1, &[1, 2], &[1, 2, 2], 4);
+    for (index, term, expected) in [(3, 2, true), (4, 2, true), (1, 3, true), (2, 2, false), (9, 1, false)] {
+        let result = node.raft().log.is_up_to_date(index, term);
+        assert_eq!(result, expected, "this log ends with 3@2, and the candidate's with {index}@{term}");
     }
 }
 

@@ -1,14 +1,39 @@
 //! Project 2AA: timers, and the parts of elections that the store of project 2B relies on.
 
-use eraftpb::{Message, MessageType};
+use std::collections::BTreeSet;
+
+use eraftpb::{ConfState, Message, MessageType};
 
 use super::harness::{Driver, Node, config, message, storage};
-use crate::quorum::VoteResult;
+use crate::quorum::{Majority, VoteResult};
 use crate::{Config, Role};
 
 /// Node 1 of three, in term 2, with the log `1@1`, `2@2`.
 fn node(config: &Config) -> Node {
     Node::with_storage(config, storage(&[1, 2, 3], &[1, 2], 2)).driven_by(Driver::Elections)
+}
+
+#[test]
+fn election_timeout_range_2aa() {
+    let timeouts = |count| {
+        let mut node = node(&Config { election_tick: 7, ..config(1) });
+        Vec::from_iter((0..count).map(|_| {
+            node.raft().randomize_election_timeout();
+            node.raft().election_timeout
+        }))
+    };
+    assert_eq!(BTreeSet::from_iter(timeouts(500)), BTreeSet::from_iter(7..14), "the timeouts for election_tick 7");
+    assert_eq!(timeouts(20), timeouts(20), "the same seed must give the same timeouts: use only self.rng");
+}
+
+#[test]
+fn election_timer_2aa() {
+    let mut node = node(&config(1));
+    node.raft().election_timeout = 15;
+    for tick in 1..15 {
+        let state = (node.raw.tick(), node.raw.raft.election_elapsed, node.raw.raft.role);
+        assert_eq!(state, (false, tick, Role::Follower), "(result, election_elapsed, role) on tick {tick} of 15");
+    }
 }
 
 #[test]
@@ -57,23 +82,26 @@ fn new_leader_restarts_timer_2aa() {
 
 #[test]
 fn pre_vote_request_term_2aa() {
-    let mut node = node(&Config { pre_vote: true, ..config(1) });
-    let mut sent = node.exchange(message(MessageType::MsgHup, 1, 1, 0));
+    let mut stored = storage(&[], &[1, 2, 2, 2], 2);
+    stored.set_conf_state(ConfState { voters: vec![1, 2, 5], learners: vec![3], ..ConfState::default() });
+    let mut node = Node::with_storage(&Config { pre_vote: true, ..config(1) }, stored).driven_by(Driver::Elections);
+    node.ticks(2 * config(1).election_tick - 1);
+    let mut sent = node.settle();
     sent.sort_by_key(|request| request.to);
-    assert!(node.raw.raft.role() == Role::PreCandidate, "with pre-vote, a campaign must start with a pre-vote");
+    assert_eq!(node.raw.raft.role(), Role::PreCandidate, "with pre-vote, a timeout must start a pre-vote");
+    let receivers: Vec<u64> = sent.iter().map(|request| request.to).collect();
+    assert_eq!(receivers, [2, 5], "only the other voters must be asked; node 3 is a learner");
     let expected =
-        [2, 3].map(|to| Message { index: 2, log_term: 2, ..message(MessageType::MsgRequestPreVote, 1, to, 3) });
-    assert_eq!(sent, expected, "a request must carry the type and the term that request_votes is given, not self.term");
+        [2, 5].map(|to| Message { index: 4, log_term: 2, ..message(MessageType::MsgRequestPreVote, 1, to, 3) });
+    assert_eq!(sent, expected, "a request must carry the last entry, 4@2, and the type and term that the caller gives");
 }
 
 #[test]
 fn vote_result_2aa() {
     for size in 1..=5 {
-        let voters: Vec<u64> = (1..=size).collect();
+        let voters = Majority::new((1..=size).map(|number| 10 * number));
         for (grants, rejections) in (0..=size).flat_map(|grants| (0..=size - grants).map(move |no| (grants, no))) {
-            let mut node = Node::new(1, &voters);
-            let votes = (1..=grants + rejections).map(|id| node.raft().tracker.record_vote(id, id <= grants));
-            let result = votes.collect::<Vec<_>>().pop().unwrap_or(VoteResult::Pending);
+            let result = voters.vote_result(|id| (id <= 10 * (grants + rejections)).then_some(id <= 10 * grants));
             let expected = match (2 * grants > size, 2 * (size - rejections) > size) {
                 (true, _) => VoteResult::Won,
                 (false, true) => VoteResult::Pending,
@@ -81,7 +109,7 @@ fn vote_result_2aa() {
             };
             assert!(
                 result == expected,
-                "with {size} voters, {grants} grants and {rejections} rejections, the election is {expected:?}, not {result:?}"
+                "with {voters:?}, {grants} grants and {rejections} rejections give {expected:?}, not {result:?}"
             );
         }
     }
@@ -91,7 +119,8 @@ fn vote_result_2aa() {
 fn heartbeat_commits_last_entry_2aa() {
     let mut node = node(&config(1));
     for (commit, expected) in [(2, 2), (1, 2)] {
-        node.exchange(Message { commit, ..message(MessageType::MsgHeartbeat, 2, 1, 2) });
+        let sent = node.exchange(Message { commit, ..message(MessageType::MsgHeartbeat, 2, 1, 2) });
+        assert_eq!(sent, [message(MessageType::MsgHeartbeatResponse, 1, 2, 2)], "every heartbeat gets one response");
         let committed = node.raw.raft.committed();
         assert!(
             committed == expected,

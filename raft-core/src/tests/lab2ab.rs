@@ -238,10 +238,12 @@ fn handle_msg_append_2ab() {
     ];
     for (row, (append, last, committed, reject)) in table.into_iter().enumerate() {
         let mut node = node_with_log(1, &[1], &[1, 2], 2);
+        let checked = accept(&append).index;
         let answers = node.exchange(append);
         let raft = &node.raw.raft;
         assert_eq!((raft.last_index(), raft.committed()), (last, committed), "row {row}");
         assert_eq!(answers.iter().map(|m| m.reject).collect::<Vec<_>>(), [reject], "row {row}");
+        assert_eq!(answers[0].index, checked, "row {row}: the response must name the request's last index");
     }
 }
 
@@ -284,4 +286,16 @@ fn late_rejection_2ab() {
     // Node 2 has refused an append long ago, and has acknowledged all of the log since.
     let late = Message { index: 2, reject: true, ..message(MessageType::MsgAppendResponse, 2, 1, 1) };
     assert_eq!(node.exchange(late), [], "there is nothing to send again");
+}
+
+#[test]
+fn late_acknowledgement_2ab() {
+    let mut node = node_with_log(1, &[1, 2, 3], &[1, 1], 1);
+    node.force_leader();
+    for index in [3, 3, 1] {
+        node.step(Message { index, ..message(MessageType::MsgAppendResponse, 2, 1, 2) });
+        let raft = node.raft();
+        let state = raft.tracker.get(2).map(|it| (it.matched, it.next, raft.committed()));
+        assert_eq!(state, Some((3, 4, 3)), "(matchIndex, nextIndex, commitIndex) after the response for {index}");
+    }
 }

@@ -1,6 +1,7 @@
 //! Project 2AB: how the commit index is computed and announced.
 
 use super::harness::{Driver, Node, accept};
+use crate::quorum::Majority;
 
 #[test]
 fn quorum_index_2ab() {
@@ -14,25 +15,36 @@ fn quorum_index_2ab() {
         let (found, expected) = (node.raw.raft.tracker().committed_index(), size.div_ceil(2));
         assert!(found == expected, "with matchIndex 1 to {size}, a majority has reached index {expected}, not {found}");
     }
+    let found = Majority::new([2, 5, 9]).committed_index(|id| (id == 2).then_some(7));
+    assert_eq!(found, 0, "one of three voters has index 7, and None counts as 0 for the others");
 }
 
 #[test]
-fn commit_result_2ab() {
+fn commit_rule_2ab() {
     let mut node = Node::with_log(1, &[1, 2, 3], &[1, 2, 2], 2);
-    for (index, expected, case) in [
-        (1, false, "an entry of an earlier term"),
-        (2, true, "an uncommitted entry of the current term"),
-        (2, false, "the commit index itself"),
+    for (index, expected, committed, case) in [
+        (1, false, 0, "an entry of an earlier term"),
+        (2, true, 2, "an uncommitted entry of the current term"),
+        (2, false, 2, "the commit index itself"),
     ] {
         assert!(
             node.raft().log.maybe_commit(index, 2) == expected,
             "log.maybe_commit must return {expected} for {case}"
         );
+        assert_eq!(node.raw.raft.committed(), committed, "the commit index after log.maybe_commit for {case}");
     }
+}
 
-    let mut node = Node::new(1, &[1, 2, 3]).driven_by(Driver::Replication);
-    node.force_leader();
+#[test]
+fn commit_result_2ab() {
+    let mut node = Node::new(1, &[1, 2, 3]);
+    node.raft().become_candidate();
+    node.raft().become_leader();
+    let (_, no_op) = node.raft().log.next_unstable(1);
+    node.raw.mut_store().append(&no_op);
+    node.raft().on_persisted(1);
     assert!(!node.raft().maybe_commit(), "maybe_commit must return false while only the leader has the entry");
+    assert!(node.raft().appends_due, "the no-op entry is still to be sent, so appends_due must stay set");
     node.raft().tracker.get_mut(2).expect("a voter has a progress").maybe_update(1);
     assert!(node.raft().maybe_commit(), "maybe_commit must return true when the commit index advances");
     assert!(!node.raft().maybe_commit(), "maybe_commit must return false if everything is committed already");

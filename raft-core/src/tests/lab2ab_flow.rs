@@ -4,11 +4,29 @@
 
 use eraftpb::{Entry, Message, MessageType, Snapshot};
 
-use super::harness::{Driver, Network, Node, accept, config, entries, logger, message, storage};
+use super::harness::{Driver, Network, Node, accept, config, entries, entry, logger, message, storage};
 use crate::{Config, Error, MemStorage, RaftState, RawNode, Result, Storage};
 
 fn node_with_log(terms: &[u64], term: u64) -> Node {
     Node::with_log(1, &[1, 2], terms, term).driven_by(Driver::Replication)
+}
+
+#[test]
+fn log_append_2ab() {
+    for ((index, term), new, expected) in [
+        ((3, 2), vec![entry(4, 3)], (Some(4), vec![1, 2, 2, 3], 3)),
+        ((1, 1), vec![entry(2, 3)], (Some(2), vec![1, 3], 2)),
+        ((1, 1), vec![entry(2, 2)], (Some(2), vec![1, 2, 2], 2)),
+        ((1, 1), vec![], (Some(1), vec![1, 2, 2], 1)),
+        ((2, 1), vec![entry(3, 3)], (None, vec![1, 2, 2], 0)),
+        ((4, 2), vec![], (None, vec![1, 2, 2], 0)),
+    ] {
+        let mut node = node_with_log(&[1, 2, 2], 3);
+        let terms: Vec<u64> = new.iter().map(|entry| entry.term).collect();
+        let case = format!("the log [1, 2, 2] gets the terms {terms:?} after {index}@{term}, with leaderCommit 3");
+        let result = node.raft().log.maybe_append(index, term, 3, new);
+        assert_eq!((result, node.log_terms(), node.raw.raft.committed()), expected, "(result, log, commit): {case}");
+    }
 }
 
 #[test]
@@ -34,6 +52,9 @@ fn find_conflict_by_term_2ab() {
              {expected:?}, not {found:?}"
         );
     }
+    node.raw.mut_store().compact(4);
+    let found = node.raft().log.find_conflict_by_term(5, 2);
+    assert_eq!(found, (3, 0), "the terms up to index 3 are compacted, so the search must end there with term 0");
 }
 
 #[test]
@@ -70,6 +91,11 @@ fn rejection_without_term_2ab() {
         "a hint of 3 with log_term 0 rules out no index below 3: the leader must probe once with previous index 3, \
          but used {previous:?}"
     );
+
+    node.raft().tracker.get_mut(2).expect("a voter has a progress").matched = 2;
+    let rejection = Message { reject: true, index: 3, ..message(MessageType::MsgAppendResponse, 2, 1, 2) };
+    let previous: Vec<u64> = node.exchange(rejection).iter().map(|append| append.index).collect();
+    assert_eq!(previous, [2], "with matchIndex 2, a hint of 0 must cause one probe with previous index 2");
 }
 
 #[test]
@@ -160,4 +186,5 @@ fn send_append_result_2ab() {
     raw.raft.become_leader();
     raw.raft.tracker.get_mut(2).expect("a voter has a progress").next = 1;
     check_send_append(&mut raw, true, "with an unreadable log");
+    assert_eq!(raw.raft.msgs, [], "nothing must be sent if the log cannot be read");
 }

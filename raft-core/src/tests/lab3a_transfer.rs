@@ -1,7 +1,7 @@
 //! Project 3A: a leader hands over.
 
 use bytes::Bytes;
-use eraftpb::ConfChangeType::RemoveNode;
+use eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
 use eraftpb::MessageType;
 
 use super::harness::{Network, Node, change, config, message};
@@ -48,6 +48,9 @@ fn leader_transfer_to_up_to_date_node_from_follower_3a() {
     assert_eq!(network.leaders(), [1]);
     network.transfer(2, 3);
     assert_eq!(network.leaders(), [3], "also for somebody else");
+    let sent = network.node(1).exchange(message(MessageType::MsgTransferLeader, 2, 1, 0));
+    let expected = message(MessageType::MsgTransferLeader, 2, 3, network.terms()[0]);
+    assert_eq!(sent, [expected], "a forwarded request must have the follower's term, and the target in `from`");
 }
 
 #[test]
@@ -137,6 +140,10 @@ fn leader_transfer_remove_node_3a() {
     assert_eq!(target(&network), None, "the target is gone, the leader stays");
     assert_eq!(network.leaders(), [1]);
     assert!(network.propose(1, b"x"));
+
+    let mut network = group_in_transfer();
+    network.node(1).raw.apply_conf_change(change(AddLearnerNode, 3)).expect("two voters remain");
+    assert_eq!(target(&network), None, "a transfer must be aborted if its target becomes a learner");
 }
 
 #[test]

@@ -38,6 +38,8 @@ fn region_moved_3c() {
         matches!(result, Err(Error::Moved { region_id: 1, .. })),
         "a range that shares no key with the region's known range must give Error::Moved, not {result:?}"
     );
+    let result = admit(&park(), heartbeat(1, ("000002", ""), 1));
+    assert!(matches!(result, Err(Error::StaleRegion { .. })), "a lower version is stale in any range, not {result:?}");
 }
 
 #[test]
@@ -52,6 +54,18 @@ fn region_overlap_3c() {
         matches!(same, Err(Error::Overlap { region_id: 9, known_id: 2, version: 2 })),
         "region 9 overlaps region 2 at the same version 2, which must give Error::Overlap, not {same:?}"
     );
+
+    let mut park = park();
+    let mut second = RegionHeartbeatRequest { term: 9, ..heartbeat(2, ("000001", "000002"), 4) };
+    second.region.as_mut().unwrap().region_epoch.as_mut().unwrap().conf_ver = 9;
+    park.cluster.region_heartbeat(second).expect("a newer heartbeat must be accepted");
+    let merged = |version| admit(&park, RegionHeartbeatRequest { term: 1, ..heartbeat(1, ("", "000002"), version) });
+    let (older, newer) = (merged(3), merged(5));
+    assert!(
+        matches!(older, Err(Error::StaleRegion { .. })),
+        "a known region of version 3 that overlaps one of version 4 must give Error::StaleRegion, not {older:?}"
+    );
+    assert!(newer.is_ok(), "another region's conf_ver and term must not be compared, but the result is {newer:?}");
 }
 
 #[test]
@@ -59,6 +73,7 @@ fn region_meta_changed_3c() {
     for (heartbeat, displaced, meta_changed, case) in [
         (heartbeat(1, ("", "000001"), 2), vec![], false, "an unchanged region needs no disk write"),
         (heartbeat(1, ("", "000001"), 3), vec![], true, "a new epoch must be written to disk"),
+        (heartbeat(1, ("", "0"), 2), vec![], true, "any change of the metadata must be written to disk"),
         (heartbeat(1, ("", "000002"), 3), vec![2], true, "a merge displaces its source, and must be written to disk"),
         (
             heartbeat(9, ("000002", "5"), 3),
@@ -70,4 +85,7 @@ fn region_meta_changed_3c() {
         let (admission, expected) = (admit(&park(), heartbeat), Admission { displaced, meta_changed });
         assert!(admission.as_ref().ok() == Some(&expected), "{case}: expected {expected:?}, but got {admission:?}");
     }
+    let mut displaced = admit(&park(), heartbeat(2, ("", ""), 4)).expect("its version is the highest").displaced;
+    displaced.sort_unstable();
+    assert_eq!(displaced, [1, 3], "region 2 now has all keys, so it displaces both other regions");
 }

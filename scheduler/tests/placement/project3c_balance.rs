@@ -52,6 +52,10 @@ fn replicas1_3c() {
     // Regions that lack a replica, or have too many, have other worries.
     let mut park = self::park(2, &[], &counts);
     assert_eq!(decide(&mut park), None);
+
+    // Store 2 is below the mean, so it must not become a second source while store 1 is at its limit.
+    let mut park = self::park(1, &[], &[(1, 40), (2, 8), (4, 0)]);
+    assert_eq!(decide(&mut park), moved(1, 3));
 }
 
 #[test]
@@ -102,6 +106,10 @@ fn replace_pending_region_3c() {
     park.cluster.region_heartbeat(third).unwrap();
     let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     assert_eq!((decisions[0].region_id, decisions[0].kind), (3, OperatorKind::MovePeer { from: 1, to: 4 }));
+
+    let mut park = self::park(3, &regions[..2], &[(1, 20), (2, 7), (3, 7), (4, 0)]);
+    let first = park.cluster.schedule_round(park.now_ms).unwrap().first().map(|decision| decision.region_id);
+    assert_eq!(first, Some(2), "store 1 leads region 1 and follows in region 2: the follower must move first");
 }
 
 #[test]
@@ -113,16 +121,18 @@ fn balance_tolerance_3c() {
 
 #[test]
 fn balance_keeps_replicas_apart_3c() {
-    // The only movable region is on stores 3 and 1. Store 3 is the fullest, and store 2 is empty.
-    let decision = |zones: [&str; 3]| {
-        let mut park = park(2, &[&[3, 1]], &[(3, 20)]).with(|schedule| schedule.spread_replicas = true);
-        for (id, zone) in (1..).zip(zones) {
+    // The only movable region is on stores 3 and 1. Store 3 is the fullest, and stores 2 and 4 are empty.
+    let decision = |zones: &[&str]| {
+        let mut park =
+            park(2, &[&[3, 1]], &[(3, 20), (zones.len() as u64, 0)]).with(|schedule| schedule.spread_replicas = true);
+        for (id, &zone) in (1..).zip(zones) {
             park.cluster.change_store(id, &[StoreLabel { key: "zone".into(), value: zone.into() }], None).unwrap();
         }
         decide(&mut park)
     };
-    assert_eq!(decision(["a", "a", "b"]), None, "a replica must not move into the zone of the region's other replica");
-    assert_eq!(decision(["a", "c", "b"]), moved(3, 2), "a replica may move to a zone without another replica");
+    assert_eq!(decision(&["a", "a", "b"]), None, "a replica must not move into the zone of the region's other replica");
+    assert_eq!(decision(&["a", "c", "b"]), moved(3, 2), "a replica may move to a zone without another replica");
+    assert_eq!(decision(&["a", "a", "b", "b"]), moved(3, 4), "a replica may move within its own zone");
 }
 
 #[test]
@@ -143,4 +153,7 @@ fn balance_beside_repair_3c() {
     let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     let moves: Vec<_> = decisions.iter().filter(|it| matches!(it.kind, OperatorKind::MovePeer { .. })).collect();
     assert!(moves.is_empty(), "balancing must skip a region that repair is about to spread, but decided {moves:?}");
+    let mut park = park.with(|schedule| schedule.repair = false);
+    let first = park.cluster.schedule_round(park.now_ms).unwrap().first().map(|decision| decision.kind);
+    assert_eq!(first, moved(3, 4), "with repair off, balancing must not wait for it");
 }

@@ -126,6 +126,8 @@ fn region_with_stale_conf_ver_3c() {
     let stale = told.regions[1].clone();
     told.take(1, told.changed(1, newer(1, 0)));
     told.refuse(stale);
+    // A newer version does not make up for it.
+    told.refuse(told.changed(1, |report| *epoch(report) = RegionEpoch { conf_ver: 2, version: 3 }));
 }
 
 #[test]
@@ -133,7 +135,10 @@ fn region_with_older_leader_3c() {
     let mut told = told();
     told.take(1, told.changed(1, |report| report.term += 2));
     // It was cut off when the other one was elected, and has not heard of it.
-    let older = told.changed(1, |report| report.term -= 1);
+    let mut older = told.changed(1, |report| report.term -= 1);
+    told.refuse(older.clone());
+    // A newer epoch does not make up for it.
+    newer(1, 1)(&mut older);
     told.refuse(older);
 }
 

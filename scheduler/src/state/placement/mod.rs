@@ -25,6 +25,8 @@ pub(crate) mod labels;
 pub(crate) mod location;
 pub(crate) mod repair;
 pub(crate) mod settings;
+#[cfg(test)]
+mod tests;
 pub(crate) mod view;
 
 use proto::pdpb::OperatorStatus;
