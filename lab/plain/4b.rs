@@ -2,14 +2,14 @@
 
 // lab:begin 4B view::check_lock  hint="a lock that is not younger than the reader stops it, unless the client knows better"
 let changes_the_key = lock.kind() == LockKind::Put || lock.kind() == LockKind::Delete;
-if !changes_the_key || lock.start_ts > self.ts || self.ignores_locks {
+if !changes_the_key || lock.start_ts > self.ts || self.ignores_locks || self.resolved.contains(&lock.start_ts) {
     return LockCheck::Clear;
 }
 if self.committed.contains(&lock.start_ts) {
     return LockCheck::Committed;
 }
 let is_undecided_primary = self.ts == u64::MAX && lock.primary == user_key;
-if is_undecided_primary || lock.min_commit_ts > self.ts || self.resolved.contains(&lock.start_ts) {
+if is_undecided_primary || lock.min_commit_ts > self.ts {
     return LockCheck::Clear;
 }
 LockCheck::Blocked

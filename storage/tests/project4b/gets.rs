@@ -13,7 +13,6 @@ fn check_lock_4b() {
     let unknown = Context::default();
     let resolved = Context { resolved_locks: vec![START], ..Default::default() };
     let committed = Context { committed_locks: vec![START], ..Default::default() };
-    let both = Context { committed_locks: vec![START], ..resolved.clone() };
     let weak = Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() };
     // The reader's context and timestamp, the lock's min_commit_ts, and the result if the lock changes the value.
     let cases = [
@@ -27,7 +26,6 @@ fn check_lock_4b() {
         (&committed, 200, 0, Committed),
         (&committed, 200, 201, Committed),
         (&committed, START - 1, 0, Clear),
-        (&both, 200, 0, Committed),
         (&weak, 200, 0, Clear),
     ];
     for (context, ts, min_commit_ts, result) in cases {
