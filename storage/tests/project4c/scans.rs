@@ -173,3 +173,23 @@ fn scan_corrupted_4c() {
         assert!(found.is_err(), "key c is corrupted in {cf:?}, but the scan gave {found:?}");
     }
 }
+
+/// Not graded: the checks are in the given code.
+#[test]
+fn a_scan_that_stops_at_its_limit_reports_a_failed_cursor() {
+    let key = storage::mvcc::Key::new(b"a");
+    let (lock, newest) = (key.encoded().clone(), key.at(60));
+    for (cf, damaged, reverse) in [(Cf::Lock, &lock, false), (Cf::Write, &newest, false), (Cf::Write, &newest, true)] {
+        let fixture = Fixture::new();
+        fixture.committed("a", "old", 40, 50);
+        fixture.committed("a", "new", 55, 60);
+        if !reverse {
+            fixture.prewritten(if cf == Cf::Lock { "a" } else { "b" }, "locked", 70, TTL);
+        }
+        assert_eq!(fixture.engine.damage_pairs(cf, damaged, &[damaged, &b"\0"[..]].concat()), 1);
+        let start_key = if reverse { "z" } else { "" }.into();
+        let request = ScanRequest { limit: 1, reverse, start_key, ..scan_at(START) };
+        let result = block_on(fixture.store.try_run(&Context::default(), request, &Unlimited));
+        assert!(matches!(result, Err(Error::Corrupted { .. })), "{cf:?}, reverse: {reverse}: {result:?}");
+    }
+}
