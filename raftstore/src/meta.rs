@@ -304,6 +304,12 @@ mod tests {
     }
 
     #[test]
+    #[should_panic(expected = "S-SPLIT-IDS")]
+    fn split_of_an_unknown_parent_panics_3b() {
+        StoreMeta::default().split([region(2, "", "c"), region(1, "c", "m")].iter());
+    }
+
+    #[test]
     fn a_region_with_another_start_stands_in_the_index_once_3b() {
         let mut meta = StoreMeta::default();
         meta.put(region(1, "", "m"));

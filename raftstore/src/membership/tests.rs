@@ -1,5 +1,6 @@
+use prost::Message;
 use proto::{
-    eraftpb::{ConfChangeType, Entry, EntryType},
+    eraftpb::{ConfChangeType, ConfChangeV2, Entry, EntryType},
     metapb::{Peer, PeerRole, Region, RegionEpoch},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest, ChangePeerV2Request, RaftCmdRequest},
 };
@@ -41,7 +42,8 @@ fn epoch(region: &Region) -> (u64, u64) {
 #[test]
 fn a_simple_conf_change_increases_conf_ver_by_one_3b() {
     use PeerRole::{Learner, Voter};
-    let mut now = region(2);
+    let mut now = Region { start_key: "c".into(), end_key: "t".into(), ..region(2) };
+    let first = now.clone();
     let steps = [
         ((LEARN, 13, 3), vec![(11, Voter), (12, Voter), (13, Learner)]),
         ((ADD, 13, 3), vec![(11, Voter), (12, Voter), (13, Voter)]),
@@ -58,6 +60,8 @@ fn a_simple_conf_change_increases_conf_ver_by_one_3b() {
             "wrong roles or (conf_ver, version) after {step:?}"
         );
     }
+    let rest = Region { peers: first.peers.clone(), region_epoch: first.region_epoch, ..now };
+    assert_eq!(rest, first, "only the peers and conf_ver may change");
 }
 
 #[test]
@@ -75,6 +79,7 @@ fn several_changes_enter_a_joint_configuration_and_none_leaves_it_3b() {
     assert_eq!(roles(&left), [(11, Voter), (12, Learner), (13, Voter)], "wrong roles after the joint configuration");
     assert_eq!(epoch(&left), (9, 9), "conf_ver must increase by the number of peers whose role changes");
     assert!(after(&left, &[]).is_err(), "only a joint configuration can be left");
+    after(&region(1), &[(ADD, 12, 2), (LEARN, 11, 1)]).expect("an IncomingVoter may replace the last voter");
 }
 
 #[test]
@@ -143,12 +148,31 @@ fn older_command(change: ChangePeerRequest) -> RaftCmdRequest {
 }
 
 fn entry(change: &Change) -> Entry {
-    use prost::Message;
     let (entry_type, data) = match change {
         Change::V1(change) => (EntryType::EntryConfChange, change.encode_to_vec()),
         Change::V2(change) => (EntryType::EntryConfChangeV2, change.encode_to_vec()),
     };
     Entry { entry_type: entry_type as i32, data: data.into(), index: 41, ..Default::default() }
+}
+
+#[test]
+fn encode_keeps_the_changes_and_the_command_3b() {
+    use proto::eraftpb::ConfChangeTransition::{Auto, Explicit};
+    for (mut command, form, changes) in [
+        (older_command(change(REMOVE, 12, 2)), None, vec![(REMOVE, 12)]),
+        (command(Vec::new()), Some(Auto), Vec::new()),
+        (command(vec![change(LEARN, 13, 3)]), Some(Auto), vec![(LEARN, 13)]),
+        (command(vec![change(ADD, 13, 3), change(LEARN, 12, 2)]), Some(Explicit), vec![(ADD, 13), (LEARN, 12)]),
+    ] {
+        command.header.get_or_insert_default().region_epoch = region(2).region_epoch;
+        let encoded = encode(&command).expect("the command is a conf change");
+        let transition = if let Change::V2(change) = &encoded { Some(change.transition()) } else { None };
+        assert_eq!(transition, form, "wrong transition for {changes:?}; None stands for Change::V1");
+        let encoded = encoded.into_v2();
+        let actual = Vec::from_iter(encoded.changes.iter().map(|it| (it.change_type(), it.node_id)));
+        assert_eq!(actual, changes, "wrong changes, as (type, peer)");
+        assert_eq!(RaftCmdRequest::decode(encoded.context), Ok(command), "the context must be the whole command");
+    }
 }
 
 #[test]
@@ -171,12 +195,21 @@ fn a_conf_change_is_encoded_in_the_form_that_raft_needs_and_decoded_again_3b() {
 
 #[test]
 fn a_conf_change_entry_without_its_own_command_is_corrupted_3b() {
-    let one = encode(&command(vec![change(ADD, 13, 3)])).unwrap().into_v2();
-    let other = encode(&command(vec![change(ADD, 14, 4)])).unwrap().into_v2();
-    let without = Change::V2(proto::eraftpb::ConfChangeV2 { context: Default::default(), ..one.clone() });
-    let mixed = Change::V2(proto::eraftpb::ConfChangeV2 { context: other.context, ..one });
-    for (case, broken) in [("is empty", without), ("has another change", mixed)] {
-        assert!(matches!(decode(&entry(&broken)), Err(Error::Corrupted(_))), "a context that {case} must be Corrupted");
+    let add = |ids: &[u64]| command(ids.iter().map(|id| change(ADD, *id, id % 10)).collect());
+    let no_conf_change = RaftCmdRequest { admin_request: Some(AdminRequest::default()), ..Default::default() };
+    for (case, proposed, context) in [
+        ("is empty", add(&[13]), Vec::new()),
+        ("does not decode", add(&[13]), vec![0xff]),
+        ("names another peer", add(&[13]), add(&[14]).encode_to_vec()),
+        ("has another change type", add(&[13]), command(vec![change(LEARN, 13, 3)]).encode_to_vec()),
+        ("has another order", add(&[13, 14]), add(&[14, 13]).encode_to_vec()),
+        ("has fewer changes", add(&[13, 14]), add(&[13]).encode_to_vec()),
+        ("has more changes", add(&[13]), add(&[13, 14]).encode_to_vec()),
+        ("is no conf change", add(&[]), no_conf_change.encode_to_vec()),
+    ] {
+        let broken = ConfChangeV2 { context: context.into(), ..encode(&proposed).unwrap().into_v2() };
+        let result = decode(&entry(&Change::V2(broken)));
+        assert!(matches!(result, Err(Error::Corrupted(_))), "a context that {case} must be Corrupted, got {result:?}");
     }
     assert!(decode(&Entry::default()).is_err(), "an entry that is no conf change must be an error");
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proto::{
-    metapb::{Peer, Region, RegionEpoch},
+    metapb::{Peer, PeerRole, Region, RegionEpoch},
     raft_cmdpb::{BatchSplitRequest, SplitRequest},
 };
 use storage::{Cf, Durability, Engine, MemEngine, WriteBatch, codec::encode_bytes};
@@ -90,6 +90,7 @@ fn a_split_key_never_separates_the_versions_of_a_key_3b() {
         ("the lock and a version of k1", k1, version("k1", 1), None),
         ("versions of k1 and k2", version("k1", 2), version("k2", 1), Some(k2.clone())),
         ("a version of k1 and the lock of k2", version("k1", 2), k2.clone(), Some(k2)),
+        ("versions of k1 and m22", version("k1", 2), version("m22", 1), Some(encode_bytes(b"m22"))),
     ] {
         assert_eq!(bound_between(&before, &key), expected.map(Bytes::from), "wrong split key between {case}");
     }
@@ -123,6 +124,7 @@ fn split_keys_must_cut_into_parts_that_are_not_empty_3b() {
         &[key("m"), key("m")],
         &[key("m"), key("c")],
         &[Bytes::from_static(b"plain")],
+        &[key("c"), Bytes::from_static(b"plain")],
     ];
     for keys in wrong {
         assert!(
@@ -146,21 +148,21 @@ fn split_at(cuts: &[(&str, u64, &[u64])], right_derive: bool) -> BatchSplitReque
 fn the_parts_of_a_region_cover_it_and_share_an_epoch_3b() {
     let peer = |id, store_id| Peer { id, store_id, ..Default::default() };
     let key = |text: &str| Bytes::from(encode_bytes(text.as_bytes()));
-    let parent = Region { peers: vec![peer(11, 1), peer(12, 2)], ..region(b"", &key("y")) };
+    let peers = |id: u64| vec![peer(id * 10 + 1, 1), Peer { role: PeerRole::Learner as i32, ..peer(id * 10 + 2, 2) }];
+    let epoch = |version| Some(RegionEpoch { conf_ver: 4, version });
+    let parent =
+        Region { peers: peers(1), region_epoch: epoch(1), flashback_start_ts: 9, ..region(&key("b"), &key("y")) };
     for right_derive in [true, false] {
         let parts =
             parts_of(&parent, &split_at(&[("c", 15, &[151, 152]), ("m", 16, &[161, 162])], right_derive)).unwrap();
         let ids: Vec<u64> = parts.iter().map(|part| part.id).collect();
         assert_eq!(ids, if right_derive { [15, 16, 1] } else { [1, 15, 16] });
         let bounds: Vec<_> = parts.iter().map(|part| (part.start_key.clone(), part.end_key.clone())).collect();
-        assert_eq!(bounds, [(Bytes::new(), key("c")), (key("c"), key("m")), (key("m"), key("y"))]);
-        assert!(parts.iter().all(|part| part.region_epoch == Some(RegionEpoch { conf_ver: 1, version: 3 })));
+        assert_eq!(bounds, [(key("b"), key("c")), (key("c"), key("m")), (key("m"), key("y"))]);
         for part in &parts {
-            let expected = match part.id {
-                1 => parent.peers.clone(),
-                id => vec![peer(id * 10 + 1, 1), peer(id * 10 + 2, 2)],
-            };
-            assert_eq!(part.peers, expected);
+            assert_eq!(part.region_epoch, epoch(3), "wrong epoch of region {}", part.id);
+            assert_eq!(part.peers, peers(part.id), "wrong peers of region {}", part.id);
+            assert_eq!(part.flashback_start_ts, 9, "region {} must have the parent's other fields", part.id);
         }
     }
 }
@@ -219,6 +221,11 @@ fn a_large_region_is_cut_into_parts_of_the_split_size_3b() {
     let few_cuts = SplitLimits { max_cuts: 2, ..limits(1_500, 1_000) };
     let found = check_region(&engine, &region(b"", b""), &few_cuts, CutPolicy::Limits).unwrap();
     assert_eq!(parts(&keys, &found.cuts), [10, 10, 80], "the rest waits for the next walk");
+
+    // Split keys exist only between these groups of 25 keys.
+    let keys: Vec<String> = (0..100).map(|n| format!("prefix-{}/{n:03}", n / 25)).collect();
+    let found = check_region(&raw(keys.clone()), &region(b"", b""), &limits(6_000, 3_000), CutPolicy::Limits).unwrap();
+    assert_eq!(parts(&keys, &found.cuts), [50, 50], "a full part must end at the next possible split key");
 }
 
 #[test]
@@ -367,6 +374,11 @@ fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3
     assert!(!size.is_check_due(&by_keys));
     size.grow(grown(0));
     assert!(size.is_check_due(&by_keys));
+    size.end_scan(1, 20);
+    size.grow(deletes);
+    assert!(!size.is_check_due(&by_keys), "deletes must not count as growth: {size:?}");
+    size.grow(grown(0));
+    assert!(size.is_check_due(&by_keys), "deletes must not reduce the upper bound of keys: {size:?}");
 }
 
 #[test]

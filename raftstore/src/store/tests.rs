@@ -91,6 +91,8 @@ fn a_message_without_a_peer_creates_one_or_is_buffered_or_dropped_3b() {
         assert!(actual == expected, "{case} {actual}; expected that it {expected}");
         let registered = meta.lock().uninitialized(REGION);
         assert_eq!(registered, is_created.then_some(21), "{case}: the region map must know a peer that was created");
+        let counted = store.router.metrics().peers_created.get();
+        assert_eq!(counted, u64::from(is_created), "{case}: wrong value of the metric peers_created");
         let is_delivered = matches!(store.delivered()[..], [PeerMessage::Raft(_)]);
         assert_eq!(is_delivered, is_created, "{case}: a new peer must receive the message that created it");
         assert!(!was_locked.load(Ordering::Relaxed), "{case}: release the region map before the message is delivered");
@@ -99,11 +101,17 @@ fn a_message_without_a_peer_creates_one_or_is_buffered_or_dropped_3b() {
 
 #[test]
 fn a_starting_store_deletes_a_destroyed_peers_log_but_keeps_a_newer_vote_3b() {
-    for (has_entry, last_index, is_kept) in
-        [(true, Some(6), false), (true, None, false), (false, Some(6), false), (false, Some(0), true)]
-    {
+    for (has_entry, last_index, is_kept) in [
+        (true, Some(6), false),
+        (true, None, false),
+        (true, Some(0), false),
+        (false, Some(6), false),
+        (false, Some(0), true),
+    ] {
         let store = Fixture::new();
         store.write_kv(|batch| put_tombstone(batch, &region(&[12, 13]), peer(11), (6, 6)));
+        write(&store.raft, |batch| batch.put(Cf::Default, keys::raft_log(REGION + 1, 6), no_op(6, 6).encode_to_vec()));
+        let of_next_region = keys_in(&store.raft, Cf::Default);
         write(&store.raft, |batch| {
             if has_entry {
                 batch.put(Cf::Default, keys::raft_log(REGION, 6), no_op(6, 6).encode_to_vec());
@@ -113,7 +121,7 @@ fn a_starting_store_deletes_a_destroyed_peers_log_but_keeps_a_newer_vote_3b() {
                 batch.put(Cf::Default, keys::raft_state(REGION), state.encode_to_vec());
             }
         });
-        let expected = if is_kept { keys_in(&store.raft, Cf::Default) } else { String::new() };
+        let expected = if is_kept { keys_in(&store.raft, Cf::Default) } else { of_next_region };
         load_peers(&store.context, &store.snapshots, &store.router).unwrap();
         assert_eq!(
             keys_in(&store.raft.crash_image(0), Cf::Default),
@@ -148,6 +156,9 @@ fn a_tombstone_responds_only_to_a_sender_that_missed_the_removal_3b() {
         ("a non-member with a newer conf_ver", envelope(MsgRequestVote, 14, 11, 6), None),
         ("an uninitialised sender, whose conf_ver is 0", envelope(MsgRequestVote, 14, 11, 0), None),
         ("a message for another peer id", envelope(MsgRequestVote, 14, 21, 4), None),
+        ("a message for an earlier peer", envelope(MsgRequestVote, 14, 1, 4), None),
+        ("a message without a sender", RaftMessage { from_peer: None, ..stale(5) }, None),
+        ("a member's empty envelope", RaftMessage { message: None, ..envelope(MsgHeartbeat, 12, 11, 4) }, None),
         (
             "a member's vote request in term 7",
             envelope(MsgRequestVote, 12, 11, 4),
@@ -163,7 +174,7 @@ fn a_tombstone_responds_only_to_a_sender_that_missed_the_removal_3b() {
     for (case, sent, expected) in cases {
         assert_eq!(tombstone.answer(&sent), expected, "wrong response to {case}");
     }
-    let unaware = Tombstone { removed_by: (0, 0), ..tombstone };
+    let unaware = Tombstone::new(&region(&[12, 13]), peer(11), (0, 0));
     let response = unaware.answer(&envelope(MsgRequestVote, 12, 11, 4));
     assert_eq!(response, None, "a peer that missed the entry of its removal cannot report that entry as committed");
 }

@@ -1,20 +1,23 @@
 //! Leader transfers, conf changes, and how a peer detects and completes its own removal.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 
 use proto::{
     eraftpb::{
-        ConfChangeV2,
+        ConfChangeSingle,
+        ConfChangeType::{self, AddLearnerNode, AddNode, RemoveNode},
+        ConfChangeV2, EntryType,
         MessageType::{MsgHeartbeat, MsgRequestVote},
     },
-    raft_serverpb::RaftMessage,
+    raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerV2Request},
 };
 
 use super::{Effects, Peer, follower, leader, report_applied, report_persisted, round};
 use crate::{
     event::{EventKind, EventSubscriber, RegionEvent},
-    fixture::{Fixture, REGION, envelope, message, outcome, region},
-    message::{ApplyWork, DestroyTask},
+    fixture::{Fixture, REGION, Responses, conf_change, envelope, message, outcome, region},
+    message::{ApplyWork, DestroyTask, Waiting},
+    peer::lifecycle::destroy::Lifecycle,
     snapshot::SnapshotId,
 };
 
@@ -45,6 +48,78 @@ fn subscribers_learn_of_a_transfer_only_if_it_begins_3b() {
         let expected = Vec::from_iter(begins.then_some(EventKind::TransferStarted { to: target }));
         assert_eq!(events, expected, "wrong events for a transfer to {case}");
     }
+    assert_eq!(peer.node.raft.transfer_target(), Some(12), "Raft must still be transferring to the first target");
+
+    let mut peer = leader(&Fixture::new());
+    peer.silent_successor = Some(12);
+    assert_eq!(outcome(&peer.begin_transfer(12)), "ServerIsBusy", "check_up_to_date rejects peer 12");
+    assert_eq!(peer.node.raft.transfer_target(), None, "a rejected transfer must not begin");
+
+    // Raft has two reasons to reject this transfer, and may report either.
+    let mut peer = follower(&Fixture::new());
+    let error = peer.node.transfer_leader(14).unwrap_err();
+    let expected = if matches!(error, raft_core::Error::NotLeader { .. }) { "NotLeader" } else { "AdminRefused" };
+    assert_eq!(outcome(&peer.begin_transfer(14)), expected, "wrong result for Raft's error {error:?}");
+}
+
+fn conf_change_v2(changes: &[(ConfChangeType, u64)]) -> AdminRequest {
+    let changes = changes.iter().filter_map(|&(kind, id)| conf_change(kind, id).change_peer).collect();
+    let change_peer_v2 = Some(ChangePeerV2Request { changes });
+    AdminRequest { cmd_type: AdminCmdType::ChangePeerV2 as i32, change_peer_v2, ..Default::default() }
+}
+
+#[test]
+fn leader_proposes_only_changes_that_keep_its_vote_3b() {
+    let demote = |id| (AddLearnerNode, id);
+    let best = leader(&Fixture::new()).best_successor(&region(&[12, 13]));
+    for (changes, rejection, target) in [
+        (vec![(RemoveNode, 12)], None, None),
+        (vec![(AddNode, 12)], Some("1: AdminRefused"), None),
+        (vec![(RemoveNode, 11)], Some("1: ServerIsBusy"), best),
+        (vec![demote(11)], Some("1: ServerIsBusy"), best),
+        (vec![demote(11), demote(12)], Some("1: ServerIsBusy"), Some(13)),
+        (vec![demote(11), demote(13)], Some("1: ServerIsBusy"), Some(12)),
+        (vec![demote(11), demote(12), demote(13), (AddNode, 14)], Some("1: AdminRefused"), None),
+    ] {
+        let (mut peer, responses) = (leader(&Fixture::new()), Responses::default());
+        peer.on_conf_change_request(conf_change_v2(&changes), Waiting::Admin(responses.callback(1)));
+        let case = format!("leader 11 of the voters 11, 12 and 13 gets {changes:?}");
+        assert_eq!(responses.take(), rejection.as_slice(), "{case}: wrong response");
+        assert_eq!(peer.proposed().count(), usize::from(rejection.is_none()), "{case}: wrong number of proposals");
+        assert_eq!(peer.node.raft.transfer_target(), target, "{case}: wrong transfer target");
+    }
+
+    let (mut peer, (sender, response)) = (leader(&Fixture::new()), mpsc::channel());
+    peer.silent_successor = Some(12);
+    let waiting = Waiting::Admin(Box::new(move |result| drop(sender.send(result.map(drop)))));
+    peer.on_conf_change_request(conf_change_v2(&[demote(11), demote(13)]), waiting);
+    let (actual, expected) = (response.try_recv().expect("the client must get a response"), peer.begin_transfer(12));
+    assert_eq!(format!("{actual:?}"), format!("{expected:?}"), "the client must get the error of begin_transfer");
+}
+
+#[test]
+fn conf_change_is_proposed_as_a_conf_change_entry_3b() {
+    let (mut peer, responses) = (follower(&Fixture::new()), Responses::default());
+    peer.propose_admin(conf_change(RemoveNode, 12), Waiting::Admin(responses.callback(1)));
+    assert_eq!(responses.take(), ["1: NotLeader"], "S-CB-ONCE: the callback must get Raft's error");
+
+    let mut peer = leader(&Fixture::new());
+    peer.on_conf_change_request(conf_change(RemoveNode, 12), Waiting::Admin(responses.callback(2)));
+    assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6)], "the change must be recorded with its index and term");
+    let entry = peer.node.raft.log_entries(7, 8, u64::MAX).unwrap().remove(0);
+    assert_eq!(entry.entry_type(), EntryType::EntryConfChange, "peer::propose_admin needs its addition from 3B");
+    assert_eq!(entry.context, "", "the context argument of propose_conf_change must be empty");
+    assert!(!peer.proposals.changes.is_empty(), "the change must be recorded in proposals.changes");
+}
+
+#[test]
+fn raft_adopts_an_applied_conf_change_3b() {
+    for mut peer in [leader(&Fixture::new()), follower(&Fixture::new())] {
+        let changes = vec![ConfChangeSingle { change_type: AddNode as i32, node_id: 14 }];
+        peer.change_configuration(&ConfChangeV2 { changes, ..Default::default() });
+        let (role, tracker) = (peer.node.raft.role(), peer.node.raft.tracker());
+        assert!(tracker.voters().contains(14), "voter 14 was added, but the {role:?} has {}", tracker.configuration());
+    }
 }
 
 #[test]
@@ -54,56 +129,12 @@ fn a_conf_change_that_raft_rejects_after_it_is_applied_panics_3b() {
     follower(&Fixture::new()).change_configuration(&ConfChangeV2::default());
 }
 
-/// The verdict on a message, as its effects show it.
-fn verdict(peer: &mut Peer, message: RaftMessage) -> &'static str {
-    let mut effects = Effects::default();
-    match peer.check_message(message, &mut effects) {
-        Some(_) => "Handle",
-        None if !peer.is_serving() => "Destroy",
-        None if !effects.membership_questions.is_empty() => "CheckMembership",
-        None if effects.messages.iter().any(|sent| sent.is_tombstone) => "NotifySender",
-        None => "Drop",
-    }
-}
-
 /// Peer 21 without a region, which has seen conf_ver 5 in a message.
 fn uninitialized() -> Peer {
     let mut peer = Fixture::new().uninitialized(21);
-    assert_eq!(verdict(&mut peer, envelope(MsgHeartbeat, 12, 21, 5)), "Handle", "a first heartbeat must be handled");
+    let handled = peer.check_message(envelope(MsgHeartbeat, 12, 21, 5), &mut Effects::default());
+    assert!(handled.is_some(), "a first heartbeat must be handled");
     peer
-}
-
-#[test]
-fn a_message_is_judged_by_its_peer_ids_and_its_conf_ver_3b() {
-    // The sender, the addressee, the sender's conf_ver and is_tombstone; the verdicts with and without a region.
-    for (from, to, conf_ver, is_tombstone, expected) in [
-        (12, 31, 7, false, ["Destroy", "Destroy"]),
-        (14, 31, 7, false, ["CheckMembership", "Destroy"]),
-        (12, 11, 5, false, ["Drop", "Drop"]),
-        (12, 11, 6, true, ["Drop", "Drop"]),
-        (12, 21, 6, true, ["Destroy", "Destroy"]),
-        (14, 21, 6, true, ["CheckMembership", "Destroy"]),
-        (12, 21, 5, true, ["Drop", "Drop"]),
-        (12, 21, 4, true, ["Drop", "Drop"]),
-        (14, 21, 4, false, ["NotifySender", "Handle"]),
-        (12, 21, 4, false, ["Handle", "Handle"]),
-        (14, 21, 0, false, ["Handle", "Handle"]),
-        (14, 21, 6, false, ["Handle", "Handle"]),
-    ] {
-        let sent = RaftMessage { is_tombstone, ..envelope(MsgHeartbeat, from, to, conf_ver) };
-        let peers = [
-            ("with the members 21, 12, 13", Fixture::new().load(&region(&[21, 12, 13]))),
-            ("uninitialised", uninitialized()),
-        ];
-        for ((state, mut peer), expected) in peers.into_iter().zip(expected) {
-            assert_eq!(
-                verdict(&mut peer, sent.clone()),
-                expected,
-                "wrong verdict of peer 21 ({state}, conf_ver 5) on a message from peer {from} to peer {to} with \
-                 conf_ver {conf_ver} and is_tombstone {is_tombstone}"
-            );
-        }
-    }
 }
 
 /// Calls `start_destroy`, and returns the task that it gives the apply worker.
@@ -117,14 +148,22 @@ fn start_destroy(peer: &mut Peer) -> Option<DestroyTask> {
 }
 
 #[test]
-fn a_stale_peer_leaves_once_and_not_during_a_restore_3b() {
+fn start_destroy_stops_the_peer_and_queues_one_task_3b() {
+    let mut peer = follower(&Fixture::new());
+    let task = start_destroy(&mut peer).expect("the apply worker must get a DestroyTask");
+    assert_eq!((task.peer.id, &task.region), (11, peer.region()), "the task must have the peer and its region");
+    assert_eq!(peer.membership.lifecycle, Lifecycle::Stopped, "the peer must wait for its tombstone");
+
     let mut peer = uninitialized();
     let task = start_destroy(&mut peer).expect("the apply worker must get a DestroyTask");
     let conf_ver = task.region.region_epoch.unwrap_or_default().conf_ver;
     assert_eq!(conf_ver, 5, "the task of an uninitialised peer must have the conf_ver that the peer has seen");
     assert!(!peer.is_serving(), "a peer that leaves must stop at once");
     assert!(start_destroy(&mut peer).is_none(), "a peer that has stopped must not be destroyed a second time");
+}
 
+#[test]
+fn a_stale_peer_leaves_once_and_not_during_a_restore_3b() {
     let mut peer = uninitialized();
     peer.on_split_off(&region(&[21, 12, 13]), false);
     round(&mut peer);
@@ -135,6 +174,7 @@ fn a_stale_peer_leaves_once_and_not_during_a_restore_3b() {
     let id = SnapshotId { region_id: REGION, term: 5, index: 5 };
     peer.on_snapshot_restored(id, false, &mut Effects::default()).unwrap();
     assert!(start_destroy(&mut peer).is_some(), "a peer whose restore has failed must be able to leave");
+    assert!(start_destroy(&mut peer).is_none(), "that peer must not be destroyed a second time");
 }
 
 #[test]
@@ -142,9 +182,12 @@ fn a_destroyed_peer_is_gone_only_after_its_log_is_deleted_3b() {
     let mut peer = follower(&Fixture::new());
     peer.step(message(MsgRequestVote, 12, 11, 6));
     let earlier = round(&mut peer).persist.pop().expect("a new term must be persisted").ready;
+    let responses = Responses::default();
+    peer.on_split_request(Default::default(), responses.callback(1), &mut Effects::default());
     let removed = RegionEvent { region_id: REGION, index: 0, term: 0, kind: EventKind::Removed };
     let effects = report_applied(&mut peer, 0, vec![removed]);
     assert!(!peer.is_serving(), "the peer must stop when its tombstone is durable");
+    assert_eq!(responses.take().len(), 1, "S-CB-ONCE: the request that waited for the peer must get a response");
     let clear =
         effects.persist.iter().find(|task| task.clear).expect("the log writer must get a task that clears the log");
 

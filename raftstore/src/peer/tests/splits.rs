@@ -1,12 +1,18 @@
 //! A peer's part in a split: proposing it, starting the new peers, and being initialised by it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, mpsc},
+};
 
-use proto::{metapb::Region, pdpb::SplitId};
+use prost::Message;
+use proto::{metapb::Region, pdpb::SplitId, raft_cmdpb::RaftCmdRequest};
 use raft_core::Role;
 
 use super::{Effects, Peer, follower, leader, settle};
 use crate::{
+    Refusal,
+    env::SplitIds,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
     fixture::{Fixture, REGION, Responses, epoch, region, split},
     peer::snapshot::Origin,
@@ -20,6 +26,16 @@ fn waiting_leader(responses: &Responses) -> (Peer, u64) {
     peer.on_split_request(split(&[("g", 0)]).splits.unwrap(), responses.callback(1), &mut effects);
     let sequence = effects.questions.pop().expect("the leader must accept the split key and ask for ids").number;
     (peer, sequence)
+}
+
+/// The error of a split whose ids arrive after the region's version has increased by `increase`.
+fn split_error(mut peer: Peer, ids: SplitIds, increase: u64) -> Refusal {
+    let ((sender, response), mut effects) = (mpsc::channel(), Effects::default());
+    let callback = Box::new(move |result| drop(sender.send(result)));
+    peer.on_split_request(split(&[("g", 0)]).splits.unwrap(), callback, &mut effects);
+    Arc::make_mut(&mut peer.region).region_epoch = epoch(5, 5 + increase);
+    peer.on_split_ids(effects.questions[0].number, ids);
+    response.try_recv().expect("S-CB-ONCE: a split that fails must get a response").unwrap_err()
 }
 
 #[test]
@@ -39,12 +55,23 @@ fn a_split_is_proposed_only_with_usable_ids_and_an_unchanged_epoch_3b() {
         assert_eq!(responses.take(), [expected], "wrong response if {case}");
         assert!(!peer.is_splitting(), "the split must be neither proposed nor kept if {case}");
     }
+    let error = split_error(leader(&Fixture::new()), Err("no quorum".to_owned()), 0);
+    assert!(format!("{error:?}").contains("no quorum"), "{error:?} must include the scheduler's error, `no quorum`");
+    let error = split_error(follower(&Fixture::new()), ids(1), 0);
+    assert!(matches!(error, Refusal::NotLeader { .. }), "expected NotLeader from a follower, got {error:?}");
+    let error = split_error(leader(&Fixture::new()), ids(1), 1);
+    let expected = [Region { region_epoch: epoch(5, 6), ..region(&[11, 12, 13]) }];
+    let has_current = matches!(&error, Refusal::EpochNotMatch { current } if *current == expected);
+    assert!(has_current, "expected EpochNotMatch with {expected:?}, got {error:?}");
 
     let (mut peer, sequence) = waiting_leader(&responses);
     peer.on_split_ids(sequence - 1, ids(1));
     assert!(peer.is_splitting() && peer.proposed().count() == 0, "the ids for an earlier request must change nothing");
     peer.on_split_ids(sequence, ids(1));
     assert_eq!(peer.proposed().count(), 1, "the split must be proposed when its own ids arrive");
+    let entry = peer.node.raft.log_entries(7, 8, u64::MAX).unwrap().remove(0);
+    let proposed = RaftCmdRequest::decode(entry.data).unwrap().admin_request;
+    assert_eq!(proposed, Some(split(&[("g", 20)])), "the entry must have the request with its ids");
 }
 
 #[test]
@@ -87,4 +114,9 @@ fn a_split_initialises_only_a_peer_that_has_no_region_and_no_snapshot_3b() {
     assert_eq!(peer.region(), &part, "the restore must initialise the peer with the split's region");
     peer.on_split_off(&part, false);
     assert!(peer.snapshots.is_idle(), "a split must not change a peer that is already initialised");
+
+    let mut peer = Fixture::new().uninitialized(11);
+    peer.on_split_off(&part, false);
+    let waits = matches!(peer.snapshots.accepted, Some(Origin::Split { campaign: false }));
+    assert!(waits, "snapshots.accepted must be Origin::Split with the argument `campaign`, which is false");
 }
