@@ -169,7 +169,7 @@ pid_of() {
   read -r pid begun <"$DATA/run/$1.pid" || return 1
   [[ -n $begun && $(start_time "$pid") == "$begun" ]] || return 1
   while IFS= read -r -d '' word; do
-    if [[ $word == "$DATA/$1" ]]; then
+    if [[ $word == "$DATA/$1" || $word -ef $DATA/$1 ]]; then # the cluster may have been started through a symlink
       echo "$pid"
       return
     fi
