@@ -178,6 +178,10 @@ mod tests {
                 assert_eq!(accepts(row, epoch(3, other)), !conf_ver, "{row:?}");
             }
         }
+        for version in [0, 1] {
+            let result = EpochRule::DATA.check(&Region::default(), &epoch(version, 0));
+            assert_eq!(result.is_ok(), version == 0, "version {version} and a region without an epoch give {result:?}");
+        }
     }
 
     #[test]

@@ -282,6 +282,23 @@ mod tests {
     }
 
     #[test]
+    #[should_panic(expected = "S-DISJOINT")]
+    fn a_region_cannot_grow_into_the_next_2b() {
+        let mut meta = StoreMeta::default();
+        meta.put(region(1, "", "g"));
+        meta.put(region(2, "g", "m"));
+        meta.put(region(1, "", "h"));
+    }
+
+    #[test]
+    #[should_panic(expected = "S-DISJOINT")]
+    fn regions_cannot_share_a_start_key_2b() {
+        let mut meta = StoreMeta::default();
+        meta.put(region(1, "g", "m"));
+        meta.put(region(2, "g", "h"));
+    }
+
+    #[test]
     fn the_region_map_replaces_an_older_version_of_a_region_2b() {
         let mut meta = StoreMeta::default();
         meta.put(region(1, "", "m"));
@@ -322,13 +339,16 @@ mod tests {
             ("the region's own range", region(1, "", "g"), Ok(())),
             ("its own range and a part of the next region", region(1, "", "h"), Err(2)),
             ("a part of another region", region(3, "a", "b"), Err(1)),
-            ("a free range", region(3, "m", "t"), Ok(())),
+            ("a free range", region(3, "m", "s"), Ok(())),
             ("its own reservation", region(3, "m", "t"), Ok(())),
             ("its own range and a part of a reservation", region(2, "g", "p"), Err(3)),
             ("a part of a reservation", region(4, "p", ""), Err(3)),
             ("a range that only a rejected snapshot wanted", region(5, "t", ""), Ok(())),
         ] {
+            let mut reserved = meta.reserved.clone();
+            reserved.extend(expected.is_ok().then(|| (wanted.id, wanted.clone())));
             assert_eq!(meta.reserve(wanted), expected, "wrong result for a snapshot that covers {case}");
+            assert_eq!(meta.reserved, reserved, "wrong reservations after a snapshot that covers {case}");
         }
     }
 

@@ -3,7 +3,7 @@
 use eraftpb::{ConfState, HardState, Message, MessageType, Snapshot, SnapshotMetadata};
 
 use super::harness::{Network, Node, accept, config, entries, entry, message, storage};
-use crate::{Config, MemStorage, Storage};
+use crate::{Config, MemStorage, Storage, progress::ProgressState};
 
 pub fn snapshot(index: u64, term: u64, voters: &[u64]) -> Snapshot {
     let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
@@ -27,6 +27,15 @@ fn leader_with_snapshot() -> Node {
     node
 }
 
+/// A log that is compacted up to index 11, in a storage that has no snapshot yet.
+fn compacted_without_snapshot() -> MemStorage {
+    let mut stored = MemStorage::new();
+    stored.set_conf_state(ConfState { voters: vec![1, 2], ..ConfState::default() });
+    stored.append(&entries(&[1; 12]));
+    stored.compact(11);
+    stored
+}
+
 #[test]
 fn restore_snapshot_2c() {
     let mut node = Node::new(1, &[1, 2]);
@@ -47,6 +56,9 @@ fn restore_ignore_snapshot_2c() {
         assert_eq!((answers[0].index, answers[0].reject), (3, false), "answered with the commit index");
         assert_eq!((node.raw.raft.committed(), node.raw.raft.last_index()), (3, 3));
     }
+    node.raft().handle_snapshot(message(MessageType::MsgSnapshot, 2, 1, 1));
+    let responses = Vec::from_iter(node.settle().iter().map(|m| (m.msg_type(), m.to, m.index, m.reject)));
+    assert_eq!(responses, [(MessageType::MsgAppendResponse, 2, 3, false)], "wrong response to an empty MsgSnapshot");
     assert!(node.snapshots.is_empty());
 }
 
@@ -143,16 +155,17 @@ fn no_entries_are_appended_while_a_snapshot_is_pending_2c() {
     let append =
         Message { index: 11, log_term: 3, entries: vec![entry(12, 4)], ..message(MessageType::MsgAppend, 2, 1, 4) };
     node.step(append.clone());
+    node.step(Message { index: 12, log_term: 4, entries: Vec::new(), ..append.clone() });
     let next = node.raw.ready();
     assert_eq!(
         (next.snapshot.clone(), next.entries.len()),
         (None, 0),
-        "R-SNAP-ONE: neither a snapshot nor entries may follow a pending snapshot"
+        "R-SNAP-ONE: neither a snapshot nor entries may follow a pending snapshot; see the addition to handle_append"
     );
     assert_eq!(
-        next.persisted_messages.iter().map(|m| m.index).collect::<Vec<_>>(),
-        [11, 11],
-        "both requests must get a response with the commit index"
+        next.persisted_messages.iter().map(|m| (m.index, m.reject)).collect::<Vec<_>>(),
+        [(11, false); 3],
+        "each request must get a successful response with the commit index"
     );
     node.write(&pending);
     node.raw.advance(pending);
@@ -164,16 +177,22 @@ fn no_entries_are_appended_while_a_snapshot_is_pending_2c() {
     );
     node.exchange(append);
     assert_eq!(node.raw.raft.last_index(), 12, "entries must be accepted again once the snapshot is durable");
+    let late = Message { index: 5, log_term: 3, ..message(MessageType::MsgAppend, 2, 1, 4) };
+    let responses = Vec::from_iter(node.exchange(late).iter().map(|m| (m.index, m.reject)));
+    assert_eq!(responses, [(11, false)], "a compacted prevLogIndex needs a successful response with the commit index");
 }
 
 #[test]
 fn a_snapshot_replaces_the_log_only_if_the_follower_needs_it_2c() {
+    let mut for_learner = snapshot(11, 2, &[2, 3]);
+    for_learner.metadata.as_mut().unwrap().conf_state.as_mut().unwrap().learners.push(1);
     // The log has four entries of term 1, and the first is committed. The result, commit index and last index follow.
     for (case, offered, is_restored, committed, last) in [
         ("is already committed", snapshot(1, 1, &[1, 2]), false, 1, 4),
-        ("ends with an entry of the log", snapshot(2, 1, &[1, 2]), false, 2, 4),
+        ("ends with an entry of the log", snapshot(2, 1, &[1, 2, 3]), false, 2, 4),
         ("conflicts with the log", snapshot(2, 2, &[1, 2]), true, 2, 2),
         ("does not have this node as a member", snapshot(11, 2, &[2, 3]), false, 1, 4),
+        ("has this node as a learner", for_learner, true, 11, 11),
     ] {
         let follower = || {
             let mut stored = storage(&[1, 2], &[1, 1, 1, 1], 2);
@@ -187,6 +206,9 @@ fn a_snapshot_replaces_the_log_only_if_the_follower_needs_it_2c() {
             node.exchange(snapshot_message(offered, 2)).iter().map(|m| (m.index, m.reject)).collect();
         let log = (node.raw.raft.committed(), node.raw.raft.last_index());
         assert_eq!(log, (committed, last), "wrong commit index or last index after a snapshot that {case}");
+        if !is_restored {
+            assert_eq!(members(&node), [1, 2], "a snapshot that {case} must not change the configuration");
+        }
         assert_eq!(
             responses,
             [(committed, false)],
@@ -195,6 +217,9 @@ fn a_snapshot_replaces_the_log_only_if_the_follower_needs_it_2c() {
     }
     let mut leader = leader_with_snapshot();
     assert!(!leader.raft().restore(snapshot(20, 12, &[1, 2]).into()), "only a follower may restore a snapshot");
+    let mut candidate = Node::new(1, &[1, 2]);
+    candidate.raft().become_candidate();
+    assert!(!candidate.raft().restore(snapshot(20, 1, &[1, 2]).into()), "a candidate must not restore a snapshot");
 }
 
 #[test]
@@ -203,6 +228,7 @@ fn send_snapshot_returns_whether_it_sent_one_2c() {
         let case = format!("the storage has a snapshot: {is_available}; the follower is active: {is_active}");
         let mut node = leader_with_snapshot();
         let progress = node.raft().tracker.get_mut(2).expect("a member");
+        progress.become_replicate();
         progress.recent_active = is_active;
         // The storage has no snapshot that reaches index 100.
         progress.requested_snapshot = if is_available { 0 } else { 100 };
@@ -213,6 +239,26 @@ fn send_snapshot_returns_whether_it_sent_one_2c() {
             is_sent == is_available || !is_active,
             "an active follower must get the snapshot if there is one ({case})"
         );
+        let progress = node.raft().tracker.get(2).expect("a member");
+        let expected = if is_sent { (ProgressState::Snapshot, 11) } else { (ProgressState::Replicate, 0) };
+        assert_eq!((progress.state, progress.pending_snapshot), expected, "wrong state or snapshot index ({case})");
+    }
+}
+
+#[test]
+fn send_append_returns_the_result_of_send_snapshot_2c() {
+    for is_available in [true, false] {
+        let mut node = leader_with_snapshot();
+        if !is_available {
+            *node.raw.mut_store() = compacted_without_snapshot();
+        }
+        let progress = node.raft().tracker.get_mut(2).expect("a member");
+        (progress.next, progress.paused, progress.recent_active) = (11, false, true);
+        node.raft().msgs.clear();
+        let result = node.raft().send_append(2, true);
+        let sent = Vec::from_iter(node.raft().msgs.iter().map(Message::msg_type));
+        let expected = (is_available, Vec::from_iter(is_available.then_some(MessageType::MsgSnapshot)));
+        assert_eq!((result, sent), expected, "the follower needs a compacted entry; see the addition to send_append");
     }
 }
 
@@ -265,11 +311,7 @@ fn the_leader_retries_until_the_storage_has_a_snapshot_2c() {
     let term = node.raw.raft.term();
     // A storage that has no snapshot yet: twice nothing, then one.
     let kept = node.raw.mut_store().clone();
-    let mut without = MemStorage::new();
-    without.set_conf_state(ConfState { voters: vec![1, 2], ..ConfState::default() });
-    without.append(&entries(&[1; 12]));
-    without.compact(11);
-    *node.raw.mut_store() = without;
+    *node.raw.mut_store() = compacted_without_snapshot();
     let refused = Message { index: 11, reject: true, ..message(MessageType::MsgAppendResponse, 2, 1, term) };
     assert!(node.exchange(refused).is_empty(), "nothing can be sent while the storage has no snapshot");
     let heartbeat = message(MessageType::MsgHeartbeatResponse, 2, 1, term);

@@ -12,7 +12,7 @@ use raftstore::{
         region_states,
     },
 };
-use storage::{Cf, Durability, Engine, MemEngine, WriteBatch};
+use storage::{Cf, Durability, Engine, MemEngine, Reader, WriteBatch};
 
 fn engines() -> Engines<MemEngine> {
     Engines { kv: MemEngine::new(), raft: MemEngine::new() }
@@ -39,6 +39,8 @@ fn a_crash_between_the_two_identities_leaves_a_store_that_can_begin_again_2b() {
         faults.set_free_bytes(Some(0));
         assert!(write_ident(&engines, &ident(1)).is_err());
         faults.clear();
+        read_ident(&engines).expect("the KV engine must not get the identity first");
+        assert_eq!(engines.raft.unsynced(), 0, "the Raft engine must be synced before the KV engine is written");
         let engines = crash(&engines);
         assert_eq!(read_ident(&engines).expect("no contradiction"), None);
         write_ident(&engines, &ident(2)).unwrap();
@@ -49,8 +51,14 @@ fn a_crash_between_the_two_identities_leaves_a_store_that_can_begin_again_2b() {
 #[test]
 fn first_peers_are_there_after_a_crash_2b() {
     let engines = engines();
+    engines.kv.faults().set_free_bytes(Some(0));
+    create_initial_peer(&engines, 1, &first_region()).expect_err("the disk is full");
+    engines.kv.faults().clear();
     assert!(create_initial_peer(&engines, 1, &first_region()).unwrap());
+    assert_eq!(engines.raft.version(), 0, "the Raft engine must not be written");
     let engines = crash(&engines);
+    let apply_state = engines.kv.get(Cf::Raft, &keys::apply_state(first_region().id)).unwrap();
+    assert!(apply_state.is_some(), "the region has no durable apply state");
     let states = region_states(&engines.kv).unwrap();
     assert_eq!(states.iter().map(|state| state.region.clone()).collect::<Vec<_>>(), [Some(first_region())]);
     assert!(!create_initial_peer(&engines, 1, &first_region()).unwrap(), "once is enough");
@@ -67,4 +75,8 @@ fn bootstrap_brings_no_removed_peer_back_2b() {
     engines.kv.write(batch, Durability::Sync).unwrap();
     assert!(!create_initial_peer(&engines, 1, &region).unwrap());
     assert_eq!(region_states(&engines.kv).unwrap(), [tombstone]);
+
+    engines.kv.damage_pairs(Cf::Raft, &keys::region_state(region.id), &keys::region_state(region.id + 1));
+    let result = create_initial_peer(&engines, 1, &region);
+    assert!(!matches!(result, Ok(true)), "a tombstone that cannot be read was overwritten");
 }

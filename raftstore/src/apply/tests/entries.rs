@@ -1,22 +1,83 @@
 //! Applying writes and log compactions, and starting a snapshot.
 
 use proto::{
+    metapb::Region,
     raft_cmdpb::{AdminCmdType, AdminRequest, CompactLogRequest},
-    raft_serverpb::{RaftApplyState, RaftTruncatedState},
+    raft_serverpb::{PeerState, RaftApplyState, RaftTruncatedState},
 };
-use storage::{Cf, CompareAndSwap, Reader};
+use storage::{Cf, CompareAndSwap, Reader, engine::mem::MemFault};
 
 use super::{Applier, TERM, task};
 use crate::{
     Error, Result, Write,
+    apply::Outcome,
     batch::Mail,
     event::EventKind,
-    fixture::{REGION, keys_in, no_op, raw_put, region},
+    fixture::{REGION, epoch, keys_in, no_op, put, raw_put, region},
     keys,
     message::{ApplyWork, PeerMessage, SnapshotRequest, Task, Waiting},
-    records::{applied_index, read},
+    records::{applied_index, put_region, read},
     snapshot::Ticket,
 };
+
+fn put_if_absent(key: &'static str) -> Write {
+    Write::CompareAndSwap(CompareAndSwap { cf: Cf::Raw, key: key.into(), value: "new".into(), previous: None, now: 0 })
+}
+
+#[test]
+fn a_write_goes_to_the_batch_and_not_to_the_engine_2b() {
+    let mut applier = Applier::of(&region(&[11, 12, 13]));
+    let mut loaded = applier.worker.take_region(REGION).unwrap().unwrap();
+    // Returns whether the swap succeeded, if the outcome is that of a swap.
+    let mut execute = |applier: &mut Applier, index, write| {
+        let (entry, _) = applier.write(index, &loaded.region, write);
+        match applier.worker.execute(&mut loaded, &entry).unwrap().unwrap() {
+            Outcome::Written(swap) => swap.map(|swap| swap.succeeded),
+            Outcome::Changed(_) => unreachable!("entry {index} is a write"),
+        }
+    };
+    let changes = ["f", "d", "g", "e"].map(|key| put(Cf::Raw, key));
+    for (index, half) in (6..).zip(changes.chunks(2)) {
+        assert_eq!(execute(&mut applier, index, Write::Changes(half.to_vec())), None, "plain changes have no outcome");
+    }
+    assert_eq!(keys_in(&applier.store.kv, Cf::Raw), "", "data reached the engine without its applied index");
+    assert_eq!(applier.worker.batch.ops(), changes, "the batch must have the changes of both writes, in order");
+    assert_eq!(execute(&mut applier, 8, put_if_absent("k")), Some(true), "the swap of an absent key must succeed");
+    assert_eq!(keys_in(&applier.store.kv, Cf::Raw), "d e f g", "the swap's own change must stay in the batch");
+}
+
+#[test]
+fn every_entry_advances_the_applied_index_with_its_data_2b() {
+    let region = region(&[11, 12, 13]);
+    let mut applier = Applier::of(&region);
+    let kv = applier.store.kv.clone();
+    applier.apply([(no_op(6, TERM), Waiting::Nobody)]);
+    assert_eq!(applied_index(&kv, REGION).unwrap(), 6, "wrong applied index in the engine after a no-op");
+    applier.apply([applier.write(7, &Region { region_epoch: epoch(5, 4), ..region.clone() }, raw_put("s"))]);
+    assert_eq!(applied_index(&kv, REGION).unwrap(), 7, "wrong applied index in the engine after a rejected write");
+    assert_eq!(applier.responses.take(), ["7: EpochNotMatch"]);
+
+    let mut work = task([applier.write(9, &region, raw_put("d")), applier.write(10, &region, put_if_absent("k"))]);
+    if let ApplyWork::Entries(task) = &mut work {
+        // An entry without a proposal, whose key is outside the region.
+        task.entries.insert(0, applier.write(8, &region, raw_put("z")).0);
+    }
+    applier.run([work]).unwrap();
+    assert_eq!(applier.responses.take(), ["10: Ok", "9: Ok"], "S-CB-OWN: a proposal must get its own entry's outcome");
+    for crashed in (0..=kv.unsynced()).map(|survivors| kv.crash_image(survivors)) {
+        let applied = applied_index(&crashed, REGION).unwrap();
+        let expected = match applied {
+            ..=8 => "",
+            9 => "d",
+            _ => "d k",
+        };
+        assert_eq!(keys_in(&crashed, Cf::Raw), expected, "R-APPLY-SAME: wrong keys after a crash at index {applied}");
+    }
+
+    kv.faults().fail_next(MemFault::Io, 1);
+    applier.run([task([applier.write(11, &region, raw_put("e"))])]).expect_err("the batch cannot be written");
+    assert_ne!(applier.responses.take(), ["11: Ok"], "S-ANSWER: a write was acknowledged before it was written");
+}
 
 /// Runs a round with entries 6 to 9, of which 7 reads corrupted data.
 fn apply_over_corrupted_data() -> (Applier, Result<()>) {
@@ -24,10 +85,9 @@ fn apply_over_corrupted_data() -> (Applier, Result<()>) {
     let mut applier = Applier::of(&region);
     applier.store.put_keys(&["k"]);
     applier.store.kv.damage_pairs(Cf::Raw, b"k", b"l");
-    let swap = CompareAndSwap { cf: Cf::Raw, key: "k".into(), value: "new".into(), previous: None, now: 0 };
     let first = task([
         applier.write(6, &region, raw_put("d")),
-        applier.write(7, &region, Write::CompareAndSwap(swap)),
+        applier.write(7, &region, put_if_absent("k")),
         applier.write(8, &region, raw_put("e")),
     ]);
     let second = task([applier.write(9, &region, raw_put("f"))]);
@@ -66,19 +126,23 @@ fn corrupted_data_halts_only_its_replica_and_fails_the_remaining_proposals() {
 fn compact_log_takes_effect_only_between_the_truncated_index_and_its_own_2c() {
     let region = region(&[11, 12, 13]);
     let mut applier = Applier::of(&region);
-    applier.apply((6..=9).map(|index| (no_op(index, TERM), Waiting::Nobody)));
+    let term_of = |index: u64| 2 * index;
+    applier.apply((6..=9).map(|index| (no_op(index, term_of(index)), Waiting::Nobody)));
     let mut truncated = 5;
     for (index, compact_index, takes_effect) in
         [(10, 7, true), (11, 7, false), (12, 6, false), (13, 13, false), (14, 20, false), (15, 14, true)]
     {
         let case = format!("entry {index} compacts up to {compact_index} while the truncated index is {truncated}");
-        let compact_log = Some(CompactLogRequest { compact_index, compact_term: TERM, ..Default::default() });
+        let compact_log =
+            Some(CompactLogRequest { compact_index, compact_term: term_of(compact_index), ..Default::default() });
         let request = AdminRequest { cmd_type: AdminCmdType::CompactLog as i32, compact_log, ..Default::default() };
-        applier.apply([applier.admin(index, &region, request)]);
+        let (mut entry, waiting) = applier.admin(index, &region, request);
+        entry.term = term_of(index);
+        applier.apply([(entry, waiting)]);
         if takes_effect {
             truncated = compact_index;
         }
-        let expected = RaftTruncatedState { index: truncated, term: TERM };
+        let expected = RaftTruncatedState { index: truncated, term: term_of(truncated) };
         let state: RaftApplyState = read(&applier.store.kv, Cf::Raft, &keys::apply_state(REGION)).unwrap().unwrap();
         assert_eq!(state.truncated_state, Some(expected), "{case}: wrong truncated state");
         let events: Vec<EventKind> = applier.events().into_iter().map(|event| event.kind).collect();
@@ -108,6 +172,9 @@ fn a_snapshot_includes_the_entries_that_are_still_in_the_batch_2c() {
         "the index and term must be those of the last applied entry"
     );
     assert_eq!(keys_in(&generate.snapshot, Cf::Raw), "d", "the engine snapshot must have the put of entry 6");
+    let applied = applied_index(&generate.snapshot, REGION).unwrap();
+    assert_eq!(applied, 6, "the batch was flushed without its apply state, while the region was not in self.regions");
+    assert_eq!(generate.region, region, "wrong region in the GenerateTask");
     assert_eq!(ticket.index(), Some(6), "the ticket must record the snapshot's index");
     let is_reported = applier.store.mail().iter().any(|it| matches!(it, Mail::Applied(it) if it.index == 6));
     assert!(is_reported, "the peer never learns that entry 6 is applied; the region must return to self.regions");
@@ -130,4 +197,17 @@ fn a_snapshot_is_generated_only_if_the_term_of_its_index_is_known_2c() {
         let has_failed = delivered.iter().any(|it| matches!(it, PeerMessage::SnapshotGenerated { snapshot: None, .. }));
         assert_eq!(has_failed, !is_known, "{case}: the peer must be notified if and only if no task is sent");
     }
+}
+
+#[test]
+fn a_snapshot_request_is_harmless_after_removal_or_shutdown_2c() {
+    let (region, ticket) = (region(&[11, 12, 13]), Ticket::default());
+    let mut applier = Applier::new();
+    applier.store.write_kv(|batch| put_region(batch, &region, PeerState::Tombstone));
+    applier.run([snapshot_request(&ticket, 5, 5)]).expect("a request for a removed peer must be ignored");
+    assert_eq!(applier.background.len(), 0, "a removed peer needs no GenerateTask");
+
+    let mut applier = Applier::of(&region);
+    applier.background = crossbeam_channel::never();
+    applier.run([snapshot_request(&ticket, 5, 5)]).expect("a failed send to the background worker must be ignored");
 }

@@ -209,6 +209,7 @@ mod tests {
     fn compaction_discards_what_the_rules_allow_and_spares_a_short_log_2c() {
         let config = Config { log_gc_count_limit: 100, log_gc_size_limit: 1000, ..config(50) };
         let with_bytes = |bytes, bounds| LogBounds { bytes, ..bounds };
+        let sending = |needed_after, bounds| LogBounds { needed_after, ..bounds };
         // The bounds as (first, replicated, applied, last), the correct results, and whether one is due at once.
         for (case, bounds, correct, is_urgent) in [
             ("an empty log", bounds(101, 100, 100, 100), None, false),
@@ -221,6 +222,9 @@ mod tests {
             ("a log at the count limit", bounds(101, 0, 201, 202), Some(150..=201), true),
             ("a log just below the size limit", with_bytes(999, bounds(101, 0, 120, 120)), None, false),
             ("a log at the size limit", with_bytes(1000, bounds(101, 0, 120, 120)), Some(109..=120), true),
+            ("ENTRIES_KEPT large entries", with_bytes(1000, bounds(101, 103, 103, 103)), None, false),
+            ("a long, mostly unapplied log", with_bytes(1000, bounds(101, 0, 104, 120)), Some(103..=104), true),
+            ("a snapshot in flight", sending(105, bounds(101, 110, 110, 110)), Some(104..=105), false),
         ] {
             let mut gc = LogGc::default();
             let result = if is_urgent { gc.compact_to(bounds, &config) } else { eventually(&mut gc, bounds, &config) };

@@ -2,13 +2,41 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use prost::Message as _;
+use proto::eraftpb::{Entry, MessageType};
+use raft_core::{Role, Storage};
+
 use super::{acknowledge, follower, leader, report_applied, settle};
 use crate::{
+    Refusal, entry,
     epoch::EpochRule,
-    fixture::{Fixture, Responses, no_op, raw_put, split},
+    fixture::{Fixture, Responses, message, no_op, raw_put, split},
     message::{Proposal, Waiting},
     peer::write::proposals::Proposals,
 };
+
+#[test]
+fn a_write_is_one_entry_and_one_proposal_2b() {
+    let (mut peer, responses) = (follower(&Fixture::new()), Responses::default());
+    // The election bypasses `handle_ready`, which is a later exercise.
+    peer.campaign();
+    for response in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
+        let ready = peer.node.ready();
+        peer.node.advance(ready);
+        peer.step(message(response, 12, 11, 6));
+    }
+    (peer.leadership.role, peer.leadership.leader_id, peer.leadership.term) = (Role::Leader, 11, 6);
+
+    peer.propose(raw_put("d"), vec![responses.callback(1), responses.callback(2)]);
+    peer.propose(raw_put("e"), vec![responses.callback(3)]);
+    let put = |index, key| Entry { data: entry::encode_write(&peer.region, raw_put(key)), ..no_op(index, 6) };
+    let expected = [no_op(6, 6), put(7, "d"), put(8, "e")];
+    assert_eq!(peer.node.ready().entries, expected, "each write must be one entry with an empty context");
+    assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6), (8, 6)], "wrong proposals, as (index, term)");
+    peer.proposals.proposed.pop_front().unwrap().waiting.refuse(Refusal::StaleCommand);
+    assert_eq!(responses.take(), ["1: StaleCommand", "2: StaleCommand"], "the callbacks must wait in their proposal");
+}
 
 #[test]
 fn a_write_that_raft_rejects_fails_at_once_2b() {
@@ -22,7 +50,8 @@ fn a_write_that_raft_rejects_fails_at_once_2b() {
 fn a_proposal_is_decided_by_its_index_and_its_term_2b() {
     type Positions = &'static [(u64, u64)];
     // The proposals and the committed entries as (index, term); the proposals that win, fail and stay.
-    let cases: [(Positions, Positions, [Positions; 3]); 4] = [
+    let cases: [(Positions, Positions, [Positions; 3]); 5] = [
+        (&[(7, 6), (8, 6), (9, 6), (10, 6)], &[(7, 6), (8, 6)], [&[(7, 6), (8, 6)], &[], &[(9, 6), (10, 6)]]),
         (&[(7, 6), (8, 6)], &[(6, 6), (7, 6)], [&[(7, 6)], &[], &[(8, 6)]]),
         (&[(7, 6), (8, 6), (9, 6)], &[(7, 6), (8, 7)], [&[(7, 6)], &[(8, 6), (9, 6)], &[]]),
         (&[(9, 6), (8, 8), (9, 8)], &[(7, 8), (8, 8)], [&[(8, 8)], &[(9, 6)], &[(9, 8)]]),
@@ -51,15 +80,19 @@ fn an_admin_command_is_tracked_until_it_is_applied_or_fails_at_once_2c() {
     assert_eq!(responses.take(), ["1: NotLeader"], "S-CB-ONCE: the callback must get Raft's error");
 
     let mut peer = leader(&Fixture::new());
+    peer.propose(raw_put("d"), vec![responses.callback(3)]);
     peer.propose_admin(split(&[("g", 20)]), Waiting::Admin(responses.callback(2)));
-    assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6)], "the command must be recorded with its index and term");
+    assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6), (8, 6)], "the command must be the last proposal");
     let pending = peer.proposals.changes.overtaking(EpochRule::DATA);
-    assert_eq!(pending, Some(7), "a command that changes the epoch must be recorded in proposals.changes");
+    assert_eq!(pending, Some(8), "a command that changes the epoch must be recorded in proposals.changes");
 
     settle(&mut peer);
-    acknowledge(&mut peer, 7);
-    report_applied(&mut peer, 7, Vec::new());
+    let data = Bytes::from(entry::admin_command(&peer.region, split(&[("g", 20)])).encode_to_vec());
+    let logged = peer.node.store().entries(8, 9, u64::MAX).unwrap();
+    assert_eq!(logged, [Entry { data, ..no_op(8, 6) }], "the entry must have the command and an empty context");
+    acknowledge(&mut peer, 8);
+    report_applied(&mut peer, 8, Vec::new());
     let sent = settle(&mut peer).into_iter().filter_map(|sent| sent.message);
-    let notified: BTreeSet<u64> = sent.filter(|sent| sent.commit == 7).map(|sent| sent.to).collect();
+    let notified: BTreeSet<u64> = sent.filter(|sent| sent.commit == 8).map(|sent| sent.to).collect();
     assert_eq!(notified, [12, 13].into(), "both followers must learn of a committed epoch change at once");
 }

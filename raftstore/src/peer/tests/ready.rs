@@ -3,14 +3,49 @@
 use proto::eraftpb::{Message, MessageType};
 use raft_core::Storage;
 
-use super::{follower, report_persisted, round, settle};
-use crate::fixture::{Fixture, message, no_op};
+use super::{Effects, follower, leader, report_persisted, round, settle};
+use crate::fixture::{Fixture, REGION, Responses, message, no_op, raw_put};
+use crate::message::ApplyWork;
 use crate::peer::raft::backlog::MAX_READIES;
 
 /// An AppendEntries from peer 12 that continues the initial log up to index `last`, and commits nothing.
 fn append(term: u64, last: u64) -> Message {
     let entries = (6..=last).map(|index| no_op(index, term)).collect();
     Message { index: 5, log_term: 5, commit: 5, entries, ..message(MessageType::MsgAppend, 12, 11, term) }
+}
+
+#[test]
+fn handle_ready_delivers_each_part_without_advancing_2b() {
+    let mut peer = follower(&Fixture::new());
+    peer.step(append(6, 7));
+    let changes = Vec::from_iter(round(&mut peer).statuses.iter().map(|status| status.term));
+    assert_eq!(changes, [6], "on_role_change must run once, and see the new term");
+    peer.step(message(MessageType::MsgHeartbeat, 12, 11, 7));
+    round(&mut peer);
+    assert_eq!(peer.leadership.term, 7, "leadership.term must follow the hard state, also without a role change");
+    let stored = peer.node.store().raft_state().hard_state.map(|state| state.term);
+    assert_eq!(stored, Some(7), "persist must get the Ready with its hard state");
+
+    let mut peer = leader(&Fixture::new());
+    for key in ["d", "e"] {
+        peer.propose(raw_put(key), vec![Responses::default().callback(1)]);
+    }
+    let effects = round(&mut peer);
+    assert!(!effects.messages.is_empty(), "a leader's AppendEntries must be in effects.messages");
+    assert_eq!(peer.node.raft.persisted(), 6, "Raft counts entries as durable before they are written");
+    effects.persist.iter().for_each(|task| report_persisted(&mut peer, task.ready));
+
+    // The next leader commits both entries.
+    peer.step(Message { index: 8, log_term: 6, commit: 8, ..message(MessageType::MsgAppend, 12, 11, 7) });
+    let mut effects = Effects::default();
+    peer.handle_ready(&mut effects).unwrap();
+    let [ApplyWork::Entries(task)] = &effects.apply[..] else {
+        panic!("expected one ApplyWork::Entries, found {} tasks", effects.apply.len())
+    };
+    assert_eq!((task.region_id, task.peer_id), (REGION, 11), "wrong region or peer in the ApplyTask");
+    assert_eq!(Vec::from_iter(task.entries.iter().map(|it| it.index)), [7, 8], "wrong entries in the ApplyTask");
+    assert_eq!(Vec::from_iter(task.proposals.iter().map(|it| it.index)), [7, 8], "wrong proposals in the ApplyTask");
+    assert_eq!(peer.node.raft.applied(), 6, "Raft counts entries as applied before the worker has reported them");
 }
 
 #[test]
@@ -55,6 +90,8 @@ fn append_replaces_a_suffix_and_returns_the_indexes_beyond_the_new_end_2b() {
             "{case}: the cache must return them before the log writer has written them"
         );
     }
+    storage.append(&[no_op(7, 6), no_op(8, 7)]);
+    assert_eq!(storage.term(8).unwrap(), 7, "wrong last term after 7@6 and 8@7 have replaced entries of term 8");
 }
 
 #[test]
