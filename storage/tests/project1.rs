@@ -154,6 +154,7 @@ fn raw_scan_1(engine: &impl Engine) {
     }
     assert_eq!(scan(&store, "k1", 3), pairs(&[("k1", "v1"), ("k2", "v2"), ("k3", "v3")]));
     assert_eq!(scan(&store, "k1", 0), [], "a limit of 0 gives no pairs");
+    assert_eq!(scan(&store, "k5", Limits::default().max_scan_limit), pairs(&[("k5", "v5")]), "the maximum is valid");
     let range = Scan { start_key: "k2".into(), end_key: "k4".into(), limit: 10, ..Scan::default() };
     let found = block_on(store.scan(&Context::default(), CF, &range));
     assert_eq!(found, Ok(pairs(&[("k2", "v2"), ("k3", "v3")])), "a scan of [k2, k4)");
