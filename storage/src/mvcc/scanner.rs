@@ -168,21 +168,18 @@ impl<'a, R: Reader> Scanner<'a, R> {
     /// Selects the next key that has a lock or write records, and sets `user_key`. Returns false at the end. It moves
     /// no cursor.
     fn next_key(&mut self) -> Result<bool> {
-        let lock = self.locks.valid().then(|| self.locks.key());
+        // A failed cursor looks like one that has ended, and a scan may stop at its limit before the other ends.
+        let lock = if self.locks.valid() { Some(self.locks.key()) } else { self.locks.status().map(|()| None)? };
         let write = match self.writes.valid() {
             true => Some(split_versioned(self.writes.key())?),
-            false => None,
+            false => self.writes.status().map(|()| None)?,
         };
         let comes_first = |lock: &[u8], write: &[u8]| if self.reverse { lock > write } else { lock < write };
         let (key, at) = match (lock, write) {
             (Some(lock), Some((write, _))) if comes_first(lock, write) => (lock, None),
             (_, Some((write, ts))) => (write, Some(ts)),
             (Some(lock), None) => (lock, None),
-            (None, None) => {
-                self.locks.status()?;
-                self.writes.status()?;
-                return Ok(false);
-            }
+            (None, None) => return Ok(false),
         };
         self.at = at;
         key.clone_into(&mut self.key);
@@ -225,6 +222,9 @@ impl<'a, R: Reader> Scanner<'a, R> {
         if self.writes.valid() {
             let (key, ts) = split_versioned(self.writes.key())?;
             self.at = (key == self.key).then_some(ts);
+        } else {
+            // An unreadable record may be the version that the reader sees.
+            self.writes.status()?;
         }
         Ok(())
     }
