@@ -62,6 +62,11 @@ expect passes 'Expected score: 230 of 230' submission
 if grep warning "$scratch/output"; then die "a student's own test must cause no warning"; fi
 is_graded_alike
 
+say "the test target repairs what the grader repairs"
+printf '// caf\xe9\n#[cfg(test)]\nuse crate::mine::help;\n' | cat "$scratch/solved.rs" - >"$FILE"
+echo '#[cfg(test)] mod mine { pub fn help() {} }' >>storage/src/lib.rs
+expect passes '230 of 230 points' test-project1
+
 say "loops are stopped and named"
 sed '/lab:begin 1 standalone::write_now/a loop {}' "$scratch/solved.rs" >"$FILE"
 expect fails 'without progress; check for an infinite loop' test-project1 TEST=raw_put_1

@@ -35,6 +35,9 @@ use crate::{
 /// The stack on which a submission is parsed. It holds a file of the largest size that has nothing but nested brackets.
 const STACK: usize = 1 << 30;
 
+/// Follows a compile error, whose cause may be in the upload but not in the view.
+const DISCARDED: &str = "The grader discards code outside the markers. Your test targets name each such line.";
+
 /// The marks of a project, or why its tests did not run.
 type Verdict = view::Verdict<Graded>;
 
@@ -233,13 +236,15 @@ impl Desk {
             Ok(view) => view,
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
+        let is_nearby = |name: &&&str| files.iter().any(|own| own.split('/').next() == name.split('/').next());
+        let ambiguity = view.missing.iter().filter(is_nearby).find_map(|name| upload.refusals.get(*name));
         let mut views = vec![view];
         if !submission.has_field_blocks() {
             // Earlier handouts promised that a mistake costs points only in its own project. A deadline may leave
             // time for one view only.
             let is_first = self.budget.is_some() && theirs.extends.is_empty();
             views.insert(usize::from(!is_first), views[0].isolated(theirs));
-        } else if let Some(refusal) = views[0].missing.iter().find_map(|name| upload.refusals.get(*name)) {
+        } else if let Some(refusal) = ambiguity {
             return Ok(Some(Err(refusal.clone())));
         }
         let mut verdict = self.run_view(&views[0], edition, project, theirs)?;
@@ -260,7 +265,7 @@ impl Desk {
             let hidden = |at: &_| sources.exercise_at(at).filter(|exercise| view.is_given(exercise));
             Ok(self.run(edition, project, theirs)?.map_err(|errors| diagnostics::without_solution(&errors, hidden)))
         })?;
-        let explain = |errors| [vec![errors], view.notes.clone()].concat().join("\n");
+        let explain = |errors| [vec![errors, DISCARDED.to_owned()], view.notes.clone()].concat().join("\n");
         Ok(verdict.map(|(graded, replaced)| Graded { replaced, ..graded }).map_err(explain))
     }
 

@@ -113,6 +113,19 @@ impl<'a> View<'a> {
         self.sources[&(region.tag.as_str(), region.name.as_str())]
     }
 
+    /// Whether an exercise of a later project has been started.
+    pub fn has_later_work(&self) -> bool {
+        let is_edited = |file: &Marked, it| self.submission.piece(it).is_some_and(|code| code.text != file.piece(it));
+        let is_later = |it: &&Region| it.is_exercise() && !self.due.contains(&it.tag);
+        self.markers.files().any(|file| file.regions.iter().filter(is_later).any(|it| is_edited(file, it)))
+    }
+
+    /// Whether an added import may name the student's own code.
+    pub fn has_own_imports(&self) -> bool {
+        let mut files = self.markers.names().filter_map(|name| self.submission.file(name));
+        files.any(|file| file.imports.iter().any(|import| import.in_std().is_none()))
+    }
+
     /// The words in the student's code.
     fn words(&self) -> BTreeSet<&str> {
         let pieces =
@@ -165,12 +178,16 @@ impl<'a> View<'a> {
             let is_needed = |it: &Import| it.in_std().is_some() || it.is_named() && words.contains(it.name());
             let filters: [&dyn Fn(&Import) -> bool; 5] =
                 [&|_| true, &|it| is_needed(it) || !it.is_named(), &is_needed, &|it| it.in_std().is_some(), &|_| false];
-            for files in filters.iter().map(|keep| view.files(keep, given)) {
+            for (round, files) in filters.iter().map(|keep| view.files(keep, given)).enumerate() {
                 if tried.contains(&files) {
                     continue;
                 }
                 match attempt(&files)? {
-                    Ok(result) => return Ok(Ok((result, view.notes.clone()))),
+                    Ok(result) => {
+                        let note = (round > 0)
+                            .then(|| "added imports do not compile, so the grader leaves them out".to_owned());
+                        return Ok(Ok((result, view.notes.iter().cloned().chain(note).collect())));
+                    }
                     Err(errors) => first_errors = first_errors.or(Some(errors)),
                 }
                 tried.push(files);

@@ -29,63 +29,72 @@ pub const COPY: &str = "graded";
 const LISTED: usize = 12;
 
 /// Calls `test` with the grader's view of a project. Fails if that is rejected or does not compile.
-pub fn run<T>(lab: &Lab, project: &Project, test: impl FnOnce(&Runner) -> Result<T>) -> Result<T> {
+///
+/// After a compile error, the grader tries further versions. So does this if `is_thorough`, or if one is likely to
+/// compile: a student who has made a typo should not wait for them.
+pub fn run<T>(
+    lab: &Lab,
+    project: &Project,
+    is_thorough: bool,
+    mut test: impl FnMut(&Runner) -> Result<T>,
+) -> Result<T> {
     let points = if project.layers.is_empty() { "no points" } else { "no points for this layer" };
     let rejected = |why| Error::TestsFailed(format!("the grader gives project {} {points}: {why}", project.id));
-    let (submission, changes) = (lab.submission(), Changes::of(lab));
+    let (submission, changes, scratch) = (lab.submission(), Changes::of(lab), || Scratch::claim(COPY));
     let view = View::new(lab.labs, project, &lab.markers, &submission).map_err(rejected)?;
     if let Some(name) = view.missing.first() {
         return Err(Error::Usage(format!("{name} is missing, is a link, or is over 1 MiB; the grader needs the file")));
     }
-    let solutions = accepted_solutions(lab, project).map_err(rejected)?;
-    if !changes.exist && view.notes.is_empty() {
-        touch_restored_files(lab)?;
-        return test(&Runner::here());
+    let mut outcome = accepted_solutions(lab, project).map_err(rejected).and_then(|solutions| {
+        if !changes.exist && view.notes.is_empty() {
+            return touch_restored_files(lab).and_then(|()| test(&Runner::here()));
+        }
+        let scratch = scratch()?;
+        test(&write(lab, &[view.files(&|_| true, |_, _| None), solutions], &scratch)?)
+    });
+    let mut notes = view.notes.clone();
+    let has_failed = matches!(outcome, Err(Error::DoesNotCompile { .. } | Error::TestsFailed(_)));
+    if has_failed && (is_thorough || view.has_later_work() || changes.exist && view.has_own_imports()) {
+        let scratch = scratch()?;
+        if let Some((runner, left_out)) = salvage(lab, project, &view, &scratch)? {
+            (outcome, notes) = (test(&runner), left_out);
+        }
     }
-    let scratch = Scratch::claim(COPY)?;
-    let outcome = test(&write(lab, &[view.files(&|_| true, |_, _| None), solutions], &scratch)?);
-    view.notes.iter().for_each(|note| eprintln!("\nwarning: {note}"));
+    notes.iter().for_each(|note| eprintln!("\nwarning: {}", note.trim_end()));
     if !changes.places.is_empty() {
-        let remedy = match project.is_design() {
-            true => "It takes only the Rust files in lab/design/*/solution/src.",
-            false => "Put functions into a `lab:helpers` block, and fields between their struct's `FIELDS` markers.",
+        let taken = match project.is_design() {
+            true => "the Rust files in lab/design/*/solution/src",
+            false => "exercises, imports, the `lab:helpers` blocks and each struct's `FIELDS` blocks",
         };
         let places = Vec::from_iter(changes.places.iter().take(LISTED).cloned()).join("\n  ");
-        eprintln!("\nwarning: the grader discards these changes, so this run did too:\n  {places}\n{remedy}");
+        eprintln!(
+            "\nwarning: the grader discards these changes, so this run did too:\n  {places}\nIt takes only {taken}."
+        );
     }
     outcome
 }
 
-/// The same, but like the grader it leaves out what does not compile, where the project can do without it.
-pub fn salvage<T>(lab: &Lab, project: &Project, mut test: impl FnMut(&Runner) -> Result<T>) -> Result<Verdict<T>> {
-    let reason = match run(lab, project, &mut test) {
-        Err(error @ (Error::DoesNotCompile { .. } | Error::TestsFailed(_) | Error::TestsDiffer { .. })) => error,
-        other => return other.map(Ok),
+/// The copy without the code that does not compile, if the project can do without it, and what was left out.
+fn salvage(lab: &Lab, project: &Project, view: &View, scratch: &Path) -> Result<Option<(Runner, Vec<String>)>> {
+    if project.solution.is_some() {
+        return Ok(None);
+    }
+    eprintln!("\nLike the grader, trying again without the code that this project should not need.");
+    if project.layers.is_empty() {
+        let attempt = |files: &Texts| {
+            let runner = write(lab, std::slice::from_ref(files), scratch)?.silenced();
+            Ok(find(&runner, project).map(|_| runner).map_err(|error| error.to_string()))
+        };
+        return Ok(view.compile(|_, _| None, attempt)?.ok());
+    }
+    let runner = write(lab, &[], scratch)?.silenced();
+    let starter = |package: &str| {
+        let code = lab.given.get(&format!("{package}/src/lib.rs")).cloned().unwrap_or_default();
+        Ok(Solution([("src/lib.rs".to_owned(), code)].into()))
     };
-    let (submission, scratch) = (lab.submission(), Scratch::claim(COPY)?);
-    let attempt = |files: &Texts| {
-        let runner = write(lab, std::slice::from_ref(files), &scratch)?.silenced();
-        Ok(find(&runner, project).map(|_| runner).map_err(|error| error.to_string()))
-    };
-    let salvaged = match (View::new(lab.labs, project, &lab.markers, &submission), accepted_solutions(lab, project)) {
-        _ if !project.layers.is_empty() => {
-            let runner = write(lab, &[], &scratch)?.silenced();
-            let starter = |package: &str| {
-                let code = lab.given.get(&format!("{package}/src/lib.rs")).cloned().unwrap_or_default();
-                Ok(Solution([("src/lib.rs".to_owned(), code)].into()))
-            };
-            let compile = || runner.build(&project.cargo).map(drop);
-            let notes = layers::install(&lab.root, &project.layers, &[].into(), runner.folder(), starter, compile)?;
-            Some((runner, notes))
-        }
-        (Ok(view), _) if !project.is_design() => view.compile(|_, _| None, attempt)?.ok(),
-        // The grader converts encodings that the compiler rejects.
-        (Ok(_), Ok(solution)) => attempt(&solution)?.ok().map(|runner| (runner, Vec::new())),
-        _ => None,
-    };
-    let Some((runner, notes)) = salvaged else { return Ok(Err(reason.to_string())) };
-    notes.iter().for_each(|note| eprintln!("warning: {}", note.lines().next().unwrap_or_default()));
-    test(&runner).map(Ok)
+    let compile = || runner.build(&project.cargo).map(drop);
+    let notes = layers::install(&lab.root, &project.layers, &[].into(), runner.folder(), starter, compile)?;
+    Ok(Some((runner, notes)))
 }
 
 fn accepted_solutions(lab: &Lab, project: &Project) -> Verdict<Texts> {

@@ -2,6 +2,8 @@
 //!
 //! Any such edit moves the tests to a copy without it. The student is told of all but their own tests and formatting.
 
+use std::fs;
+
 use proc_macro2::{TokenStream, TokenTree};
 
 use super::Lab;
@@ -14,7 +16,6 @@ use crate::{
 };
 
 /// How the student's tree differs from the grader's view.
-#[derive(Default)]
 pub struct Changes {
     /// Whether it differs at all.
     pub exist: bool,
@@ -26,7 +27,9 @@ impl Changes {
     /// Compares the tree with its handout.
     pub fn of(lab: &Lab) -> Self {
         let solutions = Vec::from_iter(lab.labs.design.iter().flat_map(|it| lab.source_directories(it)));
-        let mut changes = Self::default();
+        // The grader converts encodings that the compiler rejects.
+        let is_utf8 = |name: &String| fs::read_to_string(lab.root.join(name)).is_ok_and(|text| !text.contains('\0'));
+        let mut changes = Self { exist: !lab.graded_files().keys().all(is_utf8), places: Vec::new() };
         for (name, given) in lab.given.iter().filter(|(name, _)| is_built(name)) {
             let text = lab.read(name);
             if text == *given || solutions.iter().any(|it| name.starts_with(it)) {

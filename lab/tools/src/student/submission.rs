@@ -65,7 +65,13 @@ pub fn run(lab: &Lab, ids: &[String]) -> Result<()> {
 fn score(lab: &Lab, project: &Project) -> Result<Verdict<u32>> {
     let mut results = Results::load(lab, project);
     let verdict = if lab.is_rust() {
-        build::salvage(lab, project, |runner| graded(runner, project, project.limit()))?.map(|run| {
+        let run = match build::run(lab, project, true, |runner| graded(runner, project, project.limit())) {
+            Err(error @ (Error::DoesNotCompile { .. } | Error::TestsFailed(_) | Error::TestsDiffer { .. })) => {
+                Err(error.to_string())
+            }
+            run => Ok(run?),
+        };
+        run.map(|run| {
             for test in &project.tests {
                 let outcome = run.of(&test.name).expect("invariant: every graded test has run");
                 results.record(&test.name, outcome.passed, &outcome.output);

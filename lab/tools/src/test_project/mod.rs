@@ -92,11 +92,12 @@ pub(crate) fn run_exercise(id: &str, exercise: &str) -> Result<()> {
 }
 
 fn run_chosen(lab: Option<&Lab>, project: &Project, tests: &[&Test]) -> Result<()> {
+    settings::check()?;
     settings::given_layers(project)?;
     println!("project {}: {}\n", project.id, project.title);
     let mut session = Session::new(lab, project, tests);
     match lab {
-        Some(lab) => student::build::run(lab, project, |runner| session.run(runner).map(|()| session.report()))
+        Some(lab) => student::build::run(lab, project, false, |runner| session.run(runner).map(|()| session.report()))
             .inspect_err(|_| session.void())?,
         None => session.run(&Runner::here()).and_then(|()| session.report()),
     }

@@ -72,7 +72,8 @@ pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Resu
     let mut without_imports = graded.extract_imports(&mine, new, origin)?;
     plan.report.push(format!("{} now has {}", origin.work.display(), stamp.title()));
     if stamp.design.is_none() {
-        let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
+        let exercises = graded.exercises.keys().filter(|(tag, _)| tag != markers::FIELDS).count();
+        let counts = format!("exercises: {exercises}, helper blocks: {}", graded.helpers.len());
         plan.report.push(format!("  carried   {counts}"));
         if origin.stamp.files.contains_key(unstamped::GIVEN) && new.contains_key(given::FILE) {
             plan.report.push("  note      the grader now runs each project on your own earlier projects".to_owned());

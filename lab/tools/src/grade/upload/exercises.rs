@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{copies::Candidate, files::Texts, suffixes};
-use crate::markers::{self, Markers, SECOND_SOLUTION};
+use crate::{
+    grade::given,
+    markers::{self, Markers, SECOND_SOLUTION},
+    stamp,
+};
 
 /// Where the exercises belong.
 #[derive(Default)]
@@ -44,15 +48,19 @@ impl ExercisePaths {
                 files,
             });
         }
-        found.values_mut().for_each(|copies| rank_stubs(copies, &worked_in));
+        found.values_mut().for_each(|copies| rank_stubs(copies, &worked_in, texts));
         found
     }
 }
 
 /// A file that is untouched in a tree with other work is replaced by a loose one, but not from an abandoned tree.
-fn rank_stubs(copies: &mut [Candidate], worked_in: &BTreeSet<String>) {
+fn rank_stubs(copies: &mut [Candidate], worked_in: &BTreeSet<String>, texts: &Texts) {
     let is_stub = |it: &Candidate| it.is_untouched && it.tree.as_ref().is_some_and(|tree| worked_in.contains(tree));
-    let is_loose_work = |it: &Candidate| !it.is_untouched && it.tree.is_none();
+    // Inside a handout whose test targets show the grade, a loose file is a backup: those targets ignore it.
+    let shows_grade =
+        |tree: &String| texts.get(&format!("{tree}{}", stamp::FILE)).is_some_and(|it| it.contains(given::FILE));
+    let is_backup = |it: &Candidate| worked_in.iter().filter(|tree| it.origin.starts_with(*tree)).any(shows_grade);
+    let is_loose_work = |it: &Candidate| !it.is_untouched && it.tree.is_none() && !is_backup(it);
     if copies.iter().any(is_loose_work) {
         let tree = copies.iter().filter(|it| is_stub(it)).filter_map(|it| it.tree.clone()).min_by_key(String::len);
         copies.iter_mut().filter(|it| is_loose_work(it)).for_each(|it| it.tree.clone_from(&tree));

@@ -264,6 +264,10 @@ fn a_loose_or_renamed_file_replaces_a_stub() {
         assert!(clean(&[stub.clone(), other.clone(), file(path, &marked.text)].concat()).0[0] == expected[0], "{path}");
     }
     assert!(clean(&file("raft-core/src/election (1).rs", &marked.text)).0 == solved);
+
+    let stamp = file(crate::stamp::FILE, crate::grade::given::FILE);
+    let (files, warnings) = clean(&[stub.clone(), other, stamp, file("raft-core/src/old.rs", &marked.text)].concat());
+    assert!(files.contains(&stub[0]) && warnings.contains("and not raft-core/src/old.rs"), "{warnings}");
 }
 
 #[test]
