@@ -222,8 +222,8 @@ impl<'a, R: Reader> Scanner<'a, R> {
         if self.writes.valid() {
             let (key, ts) = split_versioned(self.writes.key())?;
             self.at = (key == self.key).then_some(ts);
-        } else {
-            // An unreadable record may be the version that the reader sees.
+        } else if self.reverse {
+            // The unreadable record may be a newer version of the current key.
             self.writes.status()?;
         }
         Ok(())
