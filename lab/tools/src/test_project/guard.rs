@@ -96,3 +96,16 @@ fn bytes_in(file: &str, label: &str) -> Option<u64> {
 fn kibibytes(text: &str) -> Option<u64> {
     Some(text.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_heartbeat_restarts_the_stall_limit() {
+        let (guard, mut monitor) = (Guard { stall: Some(2 * PERIOD), memory: None }, Monitor::default());
+        // No process has this id, so each check counts as a period of sleep.
+        let is_stopped = |has_advanced| monitor.objection(guard, u32::MAX, has_advanced).is_some();
+        assert_eq!([false, true, false, false].map(is_stopped), [false, false, false, true]);
+    }
+}
