@@ -84,7 +84,11 @@ fn targets(makefile: &str, labs: &Labs) -> Targets {
     for (name, help) in listed {
         match name.strip_suffix('%') {
             Some(stem) => {
-                let names = labs.all().map(Project::make_target).filter(|target| target.starts_with(stem));
+                // Each start of a guided project's id is a group, as in `2` and `2a`.
+                let groups = labs.projects.iter().flat_map(|it| (1..it.id.len()).filter_map(|end| it.id.get(..end)));
+                let groups = groups.map(|group| format!("test-project{group}"));
+                let names =
+                    labs.all().map(Project::make_target).chain(groups).filter(|target| target.starts_with(stem));
                 targets.extend(names.map(|target| (target, help.clone())));
             }
             None => _ = targets.insert(name.to_owned(), help),
