@@ -134,10 +134,10 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     Ok(format!("{page}\n{}", outlook(lab, chosen)?))
 }
 
-/// Prints the next step after a successful test run.
+/// Prints the next step after a successful test run. Standard output still ends with the total.
 pub fn show_next(lab: &Lab) -> Result<()> {
     if env::var_os(WATCHED).is_none() {
-        print!("\n{}", outlook(lab, &lab.projects())?);
+        eprint!("\n{}", outlook(lab, &lab.projects())?);
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     match lab {
         Some(lab) if only.is_empty() => student::progress::show_next(&lab)?,
         Some(_) => {}
-        None => println!("\n{}", student::NO_HANDOUT),
+        None => eprintln!("\n{}", student::NO_HANDOUT),
     }
     Ok(())
 }
