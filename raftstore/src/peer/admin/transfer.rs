@@ -1,7 +1,8 @@
 //! Leader transfer.
 //!
 //! A transfer is not a log entry: the peer calls raft-core directly, and the response says only whether the transfer
-//! has begun. It succeeds when the target becomes leader, and is aborted after an election timeout.
+//! has begun. It succeeds when the target becomes leader, and is aborted after an election timeout, which
+//! raft-core extends while commits are slow.
 //!
 //! Meanwhile nothing is proposed (R-XFER-QUIET). Writes wait instead of being redirected, because the target would send
 //! them back until it leads, and some clients give up after a few attempts. A target that lags far behind is therefore

@@ -78,7 +78,8 @@ impl<E: Engine> Peer<E> {
             may_have_followed: term > INITIAL_TERM,
             ..raft_config(&context.config, peer.id, applied)
         };
-        let node = RawNode::new(&config, storage, &logger)?;
+        let mut node = RawNode::new(&config, storage, &logger)?;
+        node.enable_adaptive_timeouts();
         let leadership = Leadership { role: node.raft.role(), leader_id: 0, term: node.raft.term() };
         Ok(Peer {
             logger,
