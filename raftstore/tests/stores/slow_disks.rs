@@ -1,6 +1,6 @@
 //! Slow and hung disks: writes go on, leadership moves to faster stores, and it stays put if there are none.
 
-use proto::healthpb::DiskCondition;
+use proto::{extpb::DiskConditionExt, healthpb::DiskCondition};
 use raftstore::{Refusal, Router, ext::health::HealthReporter, peer::PeerStatus, store::Layout};
 use storage::MemEngine;
 
@@ -193,4 +193,64 @@ fn a_store_without_the_scheduler_ranks_between_a_slow_and_a_hung_one() {
         run(&mut cluster, &[store], sync, 20, write_each_second);
         assert_eq!((cluster.leader() == Some(store), status(&cluster, other).term), (sync == SLOW, term));
     }
+}
+
+/// The leader fails after `before` seconds, while `slow` followers need `sync` ticks for a write.
+fn check_failover(sync: usize, slow: usize, before: usize, is_graceful: bool) {
+    let (mut cluster, old, followers) = cluster();
+    let case = format!("syncs of {sync} ticks on {slow} followers, graceful: {is_graceful}");
+    let (failure, mut elected, mut response) = (before * SECOND, None, None);
+    run(&mut cluster, &followers[..slow], sync, before + 16 * sync / SECOND, |cluster, tick| {
+        if is_graceful && tick + SECOND == failure {
+            router(cluster, old).hand_over(status(cluster, old).region.id, Box::new(|| ()));
+        }
+        if tick < failure {
+            return write_each_second(cluster, tick);
+        }
+        cluster.isolated.insert(old);
+        let leader = followers.into_iter().find(|store| status(cluster, *store).role == raft_core::Role::Leader);
+        if tick >= failure + 10 * sync {
+            let leader = leader.unwrap_or_else(|| panic!("{case}: no leader"));
+            let term = status(cluster, leader).term;
+            assert_eq!(*elected.get_or_insert(term), term, "{case}");
+            response.get_or_insert_with(|| cluster.write(cluster.header(leader), vec![put("k", "w")]));
+        }
+    });
+    assert!(matches!(response.unwrap().take(), Some(Ok(_))), "{case}: the write was not served");
+}
+
+#[test]
+fn slow_survivors_elect_a_leader_that_stays_and_serves() {
+    for (sync, slow) in [(26, 1), (14, 2), (18, 1), (10, 2), (60, 2)] {
+        [false, true].into_iter().for_each(|is_graceful| check_failover(sync, slow, 3, is_graceful));
+    }
+}
+
+#[test]
+fn a_disk_that_counts_as_hung_but_works_takes_part_in_a_quorum_that_needs_it() {
+    check_failover(7 * SECOND, 1, 20, false);
+}
+
+#[test]
+fn a_disk_that_stalls_intermittently_loses_leadership_until_it_recovers() {
+    for (stall, pause, rounds) in [(4, 3, 3), (1, 9, 7)] {
+        let (mut cluster, stalling, _) = cluster();
+        for _ in 0..rounds {
+            run(&mut cluster, &[stalling], HUNG, stall, write_each_second);
+            run(&mut cluster, &[], 0, pause, write_each_second);
+        }
+        assert_ne!(cluster.leader(), Some(stalling), "stalls of {stall} s");
+        assert_eq!(condition(&cluster, stalling), DiskCondition::Slow);
+        cluster.tick(25 * SECOND);
+        assert_eq!(condition(&cluster, stalling), DiskCondition::Healthy);
+    }
+}
+
+#[test]
+fn health_names_very_slow_disks_if_most_are_and_leadership_stays() {
+    let (mut cluster, leader, [slow, fast]) = cluster();
+    run(&mut cluster, &[leader, slow], 14, 15, write_each_second);
+    let reported = [leader, slow, fast].map(|store| HealthReporter::new(store).report(router(&cluster, store)).disk);
+    assert_eq!(reported.map(|disk| disk == DiskConditionExt::VerySlow as i32), [true, true, false]);
+    assert_eq!(cluster.leader(), Some(leader));
 }

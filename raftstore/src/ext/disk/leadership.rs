@@ -14,7 +14,9 @@ use raft_core::quorum::VoteResult;
 use storage::Engine;
 
 use super::{DiskCondition, DiskMonitor};
-use crate::{ext::recovery::corruption::LOW_PRIORITY, message::Waiting, peer::Peer, refusal::Refusal};
+use crate::{
+    ext::recovery::corruption::LOW_PRIORITY, message::Waiting, peer::Peer, refusal::Refusal, region::has_quorum_without,
+};
 
 /// How many `Ready`s a follower queues for a hung disk.
 const MAX_HUNG_READIES: u64 = 64;
@@ -94,7 +96,13 @@ impl<E: Engine> Peer<E> {
             && self.disk_monitor().condition() == DiskCondition::Hung
             && !self.is_leader()
             && self.leadership.leader_id != 0
-            && !self.disk_monitor().successors().is_empty()
+            && self.has_faster_quorum()
+    }
+
+    /// Whether the region can do without this replica. If not, even a disk that takes seconds must take part.
+    fn has_faster_quorum(&self) -> bool {
+        let stores = self.disk_monitor().successors();
+        has_quorum_without(&self.region, |peer| !stores.contains(&peer.store_id))
     }
 
     /// Whether a paused peer drops this message. It still follows a new leader, which costs one `Ready` per term.
