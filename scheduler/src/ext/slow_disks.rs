@@ -1,9 +1,11 @@
 //! Slow and hung disks, as the stores report them.
 //!
-//! Such a store transfers its leaderships by itself. The scheduler only names it and gives it no new ones.
+//! Such a store transfers its leaderships by itself. The scheduler only names it and gives it no new ones. If most
+//! disks are very slow, it names them and changes nothing.
 //!
 //! Owner: the [`Cluster`]. Invariant: nothing is stored, so a condition ends with the store's reports of it.
 
+use proto::extpb::DiskConditionExt;
 use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
 
@@ -36,7 +38,10 @@ impl<E: Engine> Cluster<E> {
     pub(super) fn slow_disk_problems(&self) -> Vec<HealthProblem> {
         let problem = |store: &StoreInfo| {
             let (id, address) = (store.meta.id, &store.meta.address);
+            let is_very_slow = self.store_health(id)?.disk == DiskConditionExt::VerySlow as i32;
+            let effect = if is_very_slow { "writes are slow" } else { "the store avoids leadership" };
             let (kind, symptom) = match self.disk_condition(id) {
+                DiskCondition::Healthy if is_very_slow => (Kind::SlowDisk, "takes very long to sync"),
                 DiskCondition::Healthy => return None,
                 DiskCondition::Slow => (Kind::SlowDisk, "has been much slower than those of the other stores"),
                 DiskCondition::Hung => (Kind::HungDisk, "is hung"),
@@ -45,7 +50,7 @@ impl<E: Engine> Cluster<E> {
                 kind,
                 Severity::Warning,
                 Subject::Store(id),
-                format!("The disk of store {id} at {address} {symptom}, so the store avoids leadership."),
+                format!("The disk of store {id} at {address} {symptom}, so {effect}."),
                 "Check the device and its load, or replace the store. It recovers without a restart.",
             ))
         };

@@ -85,6 +85,17 @@ fn a_store_with_a_slow_or_hung_disk_is_named_and_gets_no_leaders() {
     assert!(led(&park)[3] > 0);
 }
 
+#[test]
+fn a_very_slow_disk_among_others_like_it_is_named_and_still_gets_leaders() {
+    let mut park = Park::new(3, 4, &vec![vec![1, 2, 3]; 12]).on();
+    let disk = proto::extpb::DiskConditionExt::VerySlow as i32;
+    park.cluster.report_health(StoreHealth { store_id: 4, disk, ..Default::default() }).unwrap();
+    park.settle();
+    let problems = Vec::from_iter(park.cluster.problems().into_iter().map(|problem| (problem.kind, problem.subject)));
+    assert_eq!(problems, [(Kind::SlowDisk, Subject::Store(4))]);
+    assert!(led(&park)[3] > 0);
+}
+
 /// Keys written a second, in each region; they are reported with the next round.
 fn traffic(park: &mut Park, keys: &[u64]) {
     for (region, keys) in park.regions.values_mut().zip(keys) {

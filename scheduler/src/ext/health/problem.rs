@@ -43,7 +43,7 @@ kinds! {
     StoreUnregistered "store-unregistered" "An unknown store holds replicas.",
     LinkBroken "link-broken" "A store's Raft messages do not reach other stores.",
     LowDisk "low-disk" "A store has little free space.",
-    SlowDisk "slow-disk" "A disk is much slower than the others.",
+    SlowDisk "slow-disk" "A disk is very slow, or much slower than the others.",
     HungDisk "hung-disk" "A disk does not complete writes.",
     UnusedLabel "unused-label" "A label has no effect on placement.",
     ReplicaCorrupted "replica-corrupted" "A store has replicas that it cannot read.",
