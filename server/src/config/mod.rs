@@ -189,7 +189,7 @@ pub struct RaftstoreConfig {
     pub lock_memory: ByteSize,
     /// Messages that may wait for one region.
     pub mailbox_capacity: usize,
-    /// Threads that write the raft log: 0 = the raft thread writes itself, 1 = a writer of its own.
+    /// Threads that write the Raft log. 0 is deprecated and acts like 1.
     pub store_io_threads: usize,
     /// Raft messages that may wait for one other store; more are dropped and raft sends again.
     pub send_queue_capacity: usize,

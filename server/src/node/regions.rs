@@ -76,11 +76,11 @@ impl<E: Engine> Regions<E> {
             traffic.clone(),
         );
         let (link, orders) = Link::new(scheduler, registration.admission(), tick, log);
-        let layout = Layout {
-            log_writer: raft.store_io_threads > 0,
-            background_workers: raft.background_threads,
-            ..Layout::default()
-        };
+        if raft.store_io_threads == 0 {
+            // A Raft thread that waits for a slow disk gets no ticks, and sends no heartbeats or votes.
+            slog::warn!(log, "raftstore.store-io-threads = 0 is deprecated and acts like 1; remove the setting");
+        }
+        let layout = Layout { background_workers: raft.background_threads, ..Layout::default() };
         let parts =
             raftstore::build(settings.clone(), layout, engines, snapshots, transport.clone(), link.clone(), log)
                 .map_err(raftstore_error)?;
