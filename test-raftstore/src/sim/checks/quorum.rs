@@ -1,7 +1,7 @@
 //! L-QUORUM: a leader that hears from no quorum steps down (Raft thesis, 6.2), so that its clients move on.
 //!
 //! A leader checks once per election timeout, so it notices within two. They are counted in its own ticks, because a
-//! busy store misses some.
+//! busy store misses some. If its quorum was slow to commit, a timeout lasts twice that latency.
 
 use std::collections::BTreeMap;
 
@@ -68,10 +68,11 @@ impl QuorumCheck {
 
 impl Simulation {
     /// Looks at a peer that has worked.
-    pub(crate) fn check_quorum(&mut self, key: PeerKey) -> Result<(), Broken> {
+    pub(crate) fn check_quorum(&mut self, key: PeerKey, latency: usize) -> Result<(), Broken> {
         let Some(peer) = self.view.peers.get(&key) else { return Ok(()) };
         let timing = self.stores.get(&key.store).and_then(|store| store.timing);
-        let limit = PATIENCE * timing.map_or(self.config.election_ticks, |timing| timing.election_ticks) as u64;
+        let timeout = timing.map_or(self.config.election_ticks, |timing| timing.election_ticks);
+        let limit = PATIENCE * timeout.max(2 * latency) as u64;
         self.quorum.check(peer, limit).map_err(|details| Broken {
             kind: FailureKind::Stuck,
             id: "L-QUORUM",

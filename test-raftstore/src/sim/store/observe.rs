@@ -20,6 +20,8 @@ pub struct Observed {
     pub leadership_before: Option<(PeerRole, u64)>,
     /// Something is other than it was, so that the invariants have to look at it.
     pub changed: bool,
+    /// See [`raft_core::RawNode::quorum_latency`].
+    pub quorum_latency: usize,
 }
 
 /// Brings the view of one peer up to date.
@@ -44,7 +46,7 @@ pub fn observe(view: &mut ClusterView, key: PeerKey, incarnation: u64, peer: &Pe
         view.stores.extend(peer.region().peers.iter().map(|other| ((key.region, other.id), other.store_id)));
     }
     view.peers.insert(key, seen);
-    Observed { leadership_before, changed }
+    Observed { leadership_before, changed, quorum_latency: peer.node().quorum_latency() }
 }
 
 /// The view of a peer without its log and its voters.
@@ -70,8 +72,8 @@ fn marks_of(key: PeerKey, incarnation: u64, peer: &Peer<SimDisk>) -> PeerView {
         range: (peer.region().start_key.clone(), peer.region().end_key.clone()),
         transfer: raft.transfer_target().map(|to| Transfer {
             to,
-            elapsed: raft.transfer_elapsed() as u64,
-            limit: raft.config().election_tick as u64,
+            elapsed: (raft.transfer_elapsed() + peer.node().transfer_extension()) as u64,
+            limit: (raft.config().election_tick + peer.node().transfer_extension()) as u64,
         }),
         size_bound: peer.size_bound(),
         clients: peer.waiting_clients(),

@@ -88,7 +88,7 @@ impl Simulation {
             self.trace.believe(peer);
         }
         self.check_leases(key.region)?;
-        self.check_quorum(key)?;
+        self.check_quorum(key, observed.quorum_latency)?;
         self.check_hand_over(key)?;
         Ok(observed.changed.then_some(key))
     }
