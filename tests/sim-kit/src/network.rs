@@ -85,6 +85,7 @@ pub struct NetworkCounters {
 pub struct Network {
     quality: LinkQuality,
     pub(crate) links: BTreeMap<(NodeId, NodeId), LinkQuality>,
+    delays: BTreeMap<NodeId, u64>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     last_arrival: BTreeMap<(NodeId, NodeId), VirtualTime>,
     counters: NetworkCounters,
@@ -97,6 +98,7 @@ impl Network {
         Self {
             quality,
             links: BTreeMap::new(),
+            delays: BTreeMap::new(),
             cuts: BTreeSet::new(),
             last_arrival: BTreeMap::new(),
             counters: NetworkCounters::default(),
@@ -107,6 +109,16 @@ impl Network {
     /// Sets the quality of every link that has none of its own.
     pub fn set_quality(&mut self, quality: LinkQuality) {
         self.quality = quality;
+    }
+
+    /// Delays all messages from and to a node by further microseconds. A link has the longer delay of its two ends.
+    pub fn set_delay(&mut self, node: NodeId, micros: u64) {
+        self.delays.insert(node, micros);
+    }
+
+    /// The delay that [`Network::set_delay`] has set.
+    pub fn delay(&self, node: NodeId) -> u64 {
+        self.delays.get(&node).copied().unwrap_or(0)
     }
 
     /// Cuts one direction.
@@ -140,6 +152,7 @@ impl Network {
     pub fn heal(&mut self) {
         self.reconnect();
         self.links.clear();
+        self.delays.clear();
         self.quality = LinkQuality::CLEAN;
     }
 
@@ -181,6 +194,7 @@ impl Network {
 
     fn arrival(&mut self, now: VirtualTime, from: NodeId, to: NodeId, quality: LinkQuality) -> VirtualTime {
         let delay = self.rng.within(quality.min_delay..=quality.max_delay.max(quality.min_delay));
+        let delay = delay + self.delay(from).max(self.delay(to));
         if self.rng.chance(quality.reorder_permille) {
             self.counters.reordered += 1;
             // Neither waits for those before it nor holds back those after it.

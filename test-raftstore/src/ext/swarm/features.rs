@@ -62,6 +62,7 @@ features! {
     WrongClocks "wrong-clock" 400,
     SlowDisks "slow-disk" 350,
     StalledDisks "stalled-disk" 200,
+    Latency "latency" 300,
     FailingDisks "failing-disk" 300,
     FullDisks "full-disk" 300,
     AdminErrors "admin-error" 300,

@@ -19,6 +19,9 @@ use crate::sim::finish::RunPhase;
 use crate::sim::store::SimStore;
 use crate::sim::store::records::of_region;
 
+/// The longest sync of the fault plan, in microseconds.
+const MAX_SLOW_DISK_SYNC: u64 = 100_000;
+
 pub(super) struct Overlaps {
     run: Rc<Run>,
     /// Each region, and what was in progress on it at the last turn of the fault phase.
@@ -61,8 +64,9 @@ impl Overlaps {
             (Feature::LossyNetwork, sim.client_loss_permille > 0),
             (Feature::WrongClocks, self.run.wrong_clock.get().is_some_and(|id| id == 0 || any(&|it| it.id == id))),
             (Feature::Delays, sim.ext.transactions.has_delays),
-            (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
+            (Feature::SlowDisks, any(&|store| (HEALTHY_SYNC + 1..=MAX_SLOW_DISK_SYNC).contains(&store.sync_micros))),
             (Feature::StalledDisks, any(&|store| store.running.iter().any(|it| it.threads.stalled.contains(&true)))),
+            (Feature::Latency, any(&|store| sim.network.delay(store.id) > 0 || store.sync_micros > MAX_SLOW_DISK_SYNC)),
             (Feature::FailingDisks, any(&has_failed)),
             (Feature::FullDisks, any(&|store| store.ext.free_bytes.is_some())),
             (Feature::AdminErrors, any(&|store| sim.ext.admin_errors.involve(store.id))),

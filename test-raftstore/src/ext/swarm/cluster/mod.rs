@@ -2,6 +2,7 @@
 
 mod full_disks;
 mod jobs;
+mod latency;
 mod log_repair;
 mod lost_log;
 mod merges;
@@ -36,6 +37,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
     for feature in run.features.iter() {
         all.push(match feature {
             Feature::Splits => Box::new(merges::Splits(run.clone(), pace(feature, 20..=split_millis))),
+            Feature::Latency => Box::new(latency::Latency::new(sim, pace(feature, 300..=4_000))),
             Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
             Feature::WrongClocks => Box::new(wrong_clocks::WrongClocks::new(run, pace(feature, 100..=1_200))),
             Feature::RegionChecks => Box::new(region_check::RegionChecks::new(run, pace(feature, 10..=150))),

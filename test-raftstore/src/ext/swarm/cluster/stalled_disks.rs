@@ -115,27 +115,9 @@ impl StalledDisks {
         }
         if now_ms(sim) >= self.next_write_ms {
             self.next_write_ms = now_ms(sim) + RETRY_MS;
-            regions.iter().try_for_each(|region| self.write(sim, region))?;
+            regions.iter().try_for_each(|region| write(sim, region, self.responses.0.clone()))?;
         }
         Ok(false)
-    }
-
-    /// Sends the leader a write that changes no data.
-    fn write(&self, sim: &mut Simulation, region: &Region) -> Result<(), Broken> {
-        let Some(&peer) = leader_of(sim, region).and_then(|store| peer_on_store(region, store)) else { return Ok(()) };
-        let Some(running) = sim.stores.get(&peer.store_id).and_then(|it| it.running.as_ref()) else { return Ok(()) };
-        let (region_id, epoch, served) = (region.id, region.region_epoch.unwrap_or_default(), self.responses.0.clone());
-        let key = [&region.start_key[..], b"\0\0stall"].concat().into();
-        running.parts.router.write(WriteCommand {
-            header: RequestHeader { region_id, epoch, peer, ..Default::default() },
-            write: Write::Changes(vec![Modify::Delete { cf: Cf::Raw, key }]),
-            callback: Box::new(move |result| {
-                if result.is_ok() {
-                    let _run_has_ended = served.send(region_id);
-                }
-            }),
-        });
-        sim.after_step(peer.store_id, &[])
     }
 
     /// Holds the affected stages back, and releases a slow one for one turn when its write is due.
@@ -161,12 +143,30 @@ impl StalledDisks {
     }
 }
 
-fn leader_of(sim: &Simulation, region: &Region) -> Option<u64> {
+/// Sends the leader a write that changes no data. If it succeeds, `served` gets the region's id.
+pub(super) fn write(sim: &mut Simulation, region: &Region, served: Sender<u64>) -> Result<(), Broken> {
+    let Some(&peer) = leader_of(sim, region).and_then(|store| peer_on_store(region, store)) else { return Ok(()) };
+    let Some(running) = sim.stores.get(&peer.store_id).and_then(|it| it.running.as_ref()) else { return Ok(()) };
+    let (region_id, epoch) = (region.id, region.region_epoch.unwrap_or_default());
+    let key = [&region.start_key[..], b"\0\0stall"].concat().into();
+    running.parts.router.write(WriteCommand {
+        header: RequestHeader { region_id, epoch, peer, ..Default::default() },
+        write: Write::Changes(vec![Modify::Delete { cf: Cf::Raw, key }]),
+        callback: Box::new(move |result| {
+            if result.is_ok() {
+                let _run_has_ended = served.send(region_id);
+            }
+        }),
+    });
+    sim.after_step(peer.store_id, &[])
+}
+
+pub(super) fn leader_of(sim: &Simulation, region: &Region) -> Option<u64> {
     let leaders = sim.view.region(region.id).filter(|peer| peer.role == PeerRole::Leader);
     leaders.max_by_key(|peer| peer.term).map(|peer| peer.key.store)
 }
 
-fn unhealthy_stores(sim: &Simulation) -> impl Iterator<Item = u64> {
+pub(super) fn unhealthy_stores(sim: &Simulation) -> impl Iterator<Item = u64> {
     sim.stores.values().filter_map(|store| {
         let condition = store.running.as_ref()?.parts.router.disk_monitor().condition();
         (condition != DiskCondition::Healthy).then_some(store.id)
@@ -174,7 +174,7 @@ fn unhealthy_stores(sim: &Simulation) -> impl Iterator<Item = u64> {
 }
 
 /// The bounds hold for the default timeouts, and for regions that can spare any one store.
-fn allows_trial(sim: &Simulation) -> bool {
+pub(super) fn allows_trial(sim: &Simulation) -> bool {
     let can_spare_one = |region: &Region| !is_joint(region) && conf_state(region).voters.len() >= 3;
     sim.timings.are_equal() && sim.lost.is_empty() && sim.newest_regions().iter().all(can_spare_one)
 }
