@@ -13,6 +13,8 @@
 //! or repeats requests, which is always safe. It never touches the timer that leases rely on ([`Raft::hears_leader`]).
 //! Silence alone lengthens no timeout, so there is no backoff to wait for after a partition.
 
+use std::cmp::Reverse;
+
 use eraftpb::{Message, MessageType};
 
 use crate::quorum::VoteResult;
@@ -25,11 +27,11 @@ const MAX_LATENCY: usize = 16;
 const RETENTION: usize = 4;
 
 /// Orders rivals by last term, last index, priority and id. A node can always vote for a rival of higher rank.
-type Rank = (u64, u64, i64, u64);
+type Rank = (u64, u64, i64, Reverse<u64>);
 
 fn is_outranked<S: Storage>(raft: &Raft<S>, request: &Message) -> bool {
-    let own: Rank = (raft.log.last_term(), raft.last_index(), raft.config.priority, raft.id);
-    own < (request.log_term, request.index, request.priority, request.from)
+    let own: Rank = (raft.log.last_term(), raft.last_index(), raft.config.priority, Reverse(raft.id));
+    own < (request.log_term, request.index, request.priority, Reverse(request.from))
 }
 
 /// The longest recent time that a quorum took to respond to a request that needs a sync.
