@@ -130,7 +130,8 @@ impl Detector {
 
         // One completed write does not end a hang if the next takes as long.
         let recent = self.open_window.max(self.windows[0]).max(self.windows[1]);
-        let stays_hung = self.own.condition == DiskCondition::Hung && recent >= WINDOW_TICKS;
+        let stays_hung =
+            self.own.condition == DiskCondition::Hung && recent >= WINDOW_TICKS && worst.max(recent) >= STUCK_TICKS;
         let condition = match is_evicted {
             _ if wait >= HUNG_TICKS || stays_hung => DiskCondition::Hung,
             true if is_stuck => DiskCondition::Hung,

@@ -124,3 +124,9 @@ fn very_slow_syncs_are_reported_without_a_comparison_until_they_end() {
     assert_eq!(verdicts(|tick| (hang(300..590, tick), 0)), (false, false), "a single hang");
     assert_eq!(verdicts(|tick| (1, hang(0..80, tick % 140))), (false, false), "write stalls under load");
 }
+
+#[test]
+fn disks_that_are_merely_slow_after_a_hang_are_no_longer_hung() {
+    let wait = |_, tick| if tick < 260 { tick + 1 } else { tick % 26 + 1 };
+    assert_eq!(run(wait), (vec![Healthy, Hung, Healthy], false));
+}
