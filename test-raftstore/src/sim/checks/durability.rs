@@ -31,7 +31,8 @@ pub fn check_promise(disks: Durable<'_>, message: &RaftMessage) -> Result<(), St
     let kept = disks.hard_state(region).map_or((INITIAL_TERM, 0), |kept| (kept.term, kept.vote));
     let is_kept = term <= kept.0 && vote.is_none_or(|vote| vote.0 < kept.0 || vote == kept);
     let acknowledged = inner.msg_type() == MessageType::MsgAppendResponse && !inner.reject && inner.index > 0;
-    let is_held = !acknowledged || disks.entry(region, peer, inner.index) != DurableEntry::Missing;
+    // One sync may cover an entry and its truncation by a later leader. That equals a delay of the acknowledgement.
+    let is_held = !acknowledged || term < kept.0 || disks.entry(region, peer, inner.index) != DurableEntry::Missing;
     if (is_kept && is_held) || disks.is_destroyed(region, peer) {
         return Ok(());
     }
@@ -124,6 +125,7 @@ mod tests {
         assert!(!check(&written, &vote(8, 3)), "the term is not on the disk");
         let answer = |index| message(MessageType::MsgAppendResponse, 7, 3, index);
         assert!(check(&written, &answer(9)) && !check(&written, &answer(10)));
+        assert!(check(&disks(8, 0, 9, Durability::Sync), &answer(10)), "a later leader has truncated the log");
         assert!(!check(&disks(7, 3, 9, Durability::Buffered), &answer(9)), "it is not synced");
         assert!(check(&written, &message(MessageType::MsgRequestPreVote, 8, 3, 9)), "nobody has entered that term");
     }

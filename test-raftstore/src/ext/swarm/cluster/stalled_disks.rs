@@ -29,8 +29,8 @@ const SLOW_BOUND_MS: u64 = 30_000;
 const ALL_SLOW_MS: u64 = 12_000;
 /// How long a store may take to find its disk healthy again.
 const RECOVERY_MS: u64 = 30_000;
-/// How long after its end a stall may still be detected: it takes two whole fast windows to clear a disk.
-const DETECTION_LAG_MS: u64 = 3_000;
+/// How long after its end a stall may still be detected: recurring stalls count for six more seconds.
+const DETECTION_LAG_MS: u64 = 7_000;
 const RETRY_MS: u64 = 500;
 
 struct Stall {
