@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use super::{STUCK_TICKS, WINDOW_TICKS};
 
-const HORIZON_TICKS: u64 = 2_400;
+pub(super) const HORIZON_TICKS: u64 = 2_400;
 /// Stalls have ended after twice their usual gap, but no sooner than the other members need to measure their disks.
 const MIN_QUIET_TICKS: u64 = 6 * WINDOW_TICKS as u64;
 
@@ -65,16 +65,16 @@ impl History {
         lengths
     }
 
-    /// How long a write that arrives at a random time waits for the running one, in hundredths of a tick: the share of
-    /// time that each wait takes, weighted by half its length. Unlike the share alone, it also ranks busy disks.
+    /// The [`mean_wait`] of all waits.
     pub(super) fn mean_wait(&self) -> u32 {
-        self.mean_wait_of(self.waits.iter().map(|wait| wait.ticks))
+        mean_wait(self.waits.iter().map(|wait| wait.ticks), self.now.clamp(1, HORIZON_TICKS))
     }
+}
 
-    /// The part of [`History::mean_wait`] that is due to waits of these lengths.
-    pub(super) fn mean_wait_of(&self, lengths: impl Iterator<Item = u32>) -> u32 {
-        // Without the cap, one hang of all disks would hide every difference until it leaves the horizon.
-        let sum: u32 = lengths.map(|ticks| ticks.min(STUCK_TICKS)).map(|ticks| ticks * (ticks - 1) / 2).sum();
-        100 * sum / self.now.clamp(1, HORIZON_TICKS) as u32
-    }
+/// How long a write that arrives at a random time of a period waits for the running one, in hundredths of a tick: the
+/// share of time that each wait takes, weighted by half its length. Unlike the share alone, it also ranks busy disks.
+pub(super) fn mean_wait(lengths: impl Iterator<Item = u32>, period_ticks: u64) -> u32 {
+    // Without the cap, one hang of all disks would hide every difference until it leaves the horizon.
+    let sum: u32 = lengths.map(|ticks| ticks.min(STUCK_TICKS)).map(|ticks| ticks * (ticks - 1) / 2).sum();
+    100 * sum / period_ticks as u32
 }

@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use history::History;
+use history::{HORIZON_TICKS, History, mean_wait};
 pub use report::{DiskCondition, LatencyReport};
 
 /// The latency of a window is the longest wait in it. All times are ticks; by default, a window is one second.
@@ -114,9 +114,11 @@ impl Detector {
         let is_faster = |other: &LatencyReport| (other.ticks - 1).max(1).saturating_mul(SLOW_FACTOR) < own;
         let stalls = self.waits.recurring_stalls(SLOW_FACTOR + 1);
         let is_stalling = stalls.iter().sum::<u32>() >= STALLED_TICKS;
-        let steady = 1..self.waits.mean_wait_of(stalls.iter().copied()).div_ceil(STALL_FACTOR);
+        // Over the whole horizon, or a short history would make a common stall look worse here.
+        let steady = 1..mean_wait(stalls.iter().copied(), HORIZON_TICKS).div_ceil(STALL_FACTOR);
         let is_steadier = |other: &LatencyReport| {
-            is_stalling && other.condition == DiskCondition::Healthy && steady.contains(&other.mean_wait)
+            let is_fast_now = other.ticks <= SLOW_FACTOR.max(worst / SLOW_FACTOR);
+            is_stalling && is_fast_now && other.condition == DiskCondition::Healthy && steady.contains(&other.mean_wait)
         };
         let mut faster = self.members_with(|other| is_faster(other) || is_steadier(other));
         if wait >= HUNG_TICKS {

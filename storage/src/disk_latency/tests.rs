@@ -96,9 +96,9 @@ fn stalls_of_any_period_and_duty_cycle_evict_a_disk_for_good() {
 }
 
 #[test]
-fn stalls_stand_out_from_slow_disks() {
-    let wait = |store, tick| if store == 0 { hang(0..70, tick % 140) } else { tick % 4 + 1 };
-    assert_eq!(run(wait), (vec![Healthy, Slow], true));
+fn stalls_stand_out_from_slow_disks_until_they_end() {
+    let wait = |store, tick| if store == 0 && tick < 1_400 { hang(0..70, tick % 140) } else { tick % 4 + 1 };
+    assert_eq!(run(wait), (vec![Healthy, Slow, Healthy], true));
 }
 
 #[test]
@@ -129,4 +129,14 @@ fn very_slow_syncs_are_reported_without_a_comparison_until_they_end() {
 fn disks_that_are_merely_slow_after_a_hang_are_no_longer_hung() {
     let wait = |_, tick| if tick < 260 { tick + 1 } else { tick % 26 + 1 };
     assert_eq!(run(wait), (vec![Healthy, Hung, Healthy], false));
+}
+
+#[test]
+fn a_disk_that_has_just_recovered_is_not_blamed_for_common_stalls() {
+    let wait = |store, tick| match tick {
+        1_000..1_200 if store == 0 => tick % 8 + 1,
+        1_560.. => hang(0..20, tick % 40),
+        _ => 0,
+    };
+    assert_eq!(run(wait), (vec![Healthy, Slow, Healthy], true));
 }
