@@ -23,7 +23,7 @@ impl<S: Storage> RawNode<S> {
     #[rustfmt::skip]
     pub fn fingerprint(&self, state: &mut impl Hasher) {
         let RawNode {
-            raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots,
+            raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots, pacer: _,
             /* a student's fields */
         } = self;
         (prev_soft_state, prev_hard_state, durable_ballot).hash(state);

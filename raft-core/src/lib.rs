@@ -38,6 +38,7 @@
 // | `transfer.rs` | Leader transfer (project 3A) |
 // | `membership/` | Configurations and conf changes (project 3A) |
 // | `prevote.rs`, `check_quorum.rs` | Pre-vote against disruptive elections; check quorum against isolated leaders |
+// | `pacer.rs` | Adapts the timeouts to slow disks and links |
 // | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
 // | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
 // | `priority.rs` | Election priorities |
@@ -62,6 +63,7 @@ mod invariant;
 mod log;
 mod lost_majority;
 pub mod membership;
+mod pacer;
 mod prevote;
 mod priority;
 pub mod progress;

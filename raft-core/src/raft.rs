@@ -42,6 +42,14 @@ pub struct SoftState {
     pub role: Role,
 }
 
+/// The timers for which a tick does not count. See `pacer.rs`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PausedTimers {
+    /// The election timer, which a leader uses for check-quorum.
+    pub(crate) election: bool,
+    pub(crate) transfer: bool,
+}
+
 /// One node of a Raft group.
 ///
 /// The field order is fixed: those that a tick and [`crate::RawNode::has_ready`] read come first. A store has thousands
@@ -263,13 +271,19 @@ impl<S: Storage> Raft<S> {
 
     /// Advances the logical clock by one tick. Returns true if the tick may have produced work for a Ready.
     pub fn tick(&mut self) -> bool {
+        self.tick_except(PausedTimers::default())
+    }
+
+    pub(crate) fn tick_except(&mut self, paused: PausedTimers) -> bool {
         self.ticks_since_leader = self.ticks_since_leader.saturating_add(1);
         match self.role {
             Role::Leader => {
-                self.tick_transfer();
-                self.tick_check_quorum() || self.tick_heartbeat()
+                if !paused.transfer {
+                    self.tick_transfer();
+                }
+                (!paused.election && self.tick_check_quorum()) || self.tick_heartbeat()
             }
-            Role::Follower | Role::PreCandidate | Role::Candidate => self.tick_election(),
+            Role::Follower | Role::PreCandidate | Role::Candidate => !paused.election && self.tick_election(),
         }
     }
 

@@ -12,9 +12,10 @@ use eraftpb::{ConfState, EntryType, HardState, Message, MessageType, Snapshot};
 use slog::Logger;
 
 use crate::membership::Change;
+use crate::pacer::Pacer;
 use crate::raft::{Raft, SoftState};
 use crate::status::Status;
-use crate::validate::{is_local, is_response};
+use crate::validate::{is_local, is_response, is_vote_message};
 use crate::{Config, Error, Ready, Result, Storage};
 
 /// A term and a vote. A node must not send messages in a term before both are durable.
@@ -35,6 +36,8 @@ pub struct RawNode<S: Storage> {
     pub(crate) durable_ballot: Ballot,
     /// Ballots that are being written, each with the number of its Ready.
     pub(crate) ballots: VecDeque<(u64, Ballot)>,
+    /// Present if the timeouts are adaptive.
+    pub(crate) pacer: Option<Pacer>,
     // lab:begin FIELDS RawNode  hint="your own fields; their initial values go into the next FIELDS block"
     // lab:end
 }
@@ -50,6 +53,7 @@ impl<S: Storage> RawNode<S> {
             number: 0,
             durable_ballot: (prev_hard_state.term, prev_hard_state.vote),
             ballots: VecDeque::new(),
+            pacer: None,
             raft,
             // lab:begin FIELDS RawNode::initial  hint="the initial values of your own fields"
             // lab:end
@@ -58,7 +62,11 @@ impl<S: Storage> RawNode<S> {
 
     /// Advances the logical clock by one tick. Returns true if the tick may have produced work for a Ready.
     pub fn tick(&mut self) -> bool {
-        self.raft.tick()
+        let is_syncing_vote = self.is_syncing_vote();
+        match &mut self.pacer {
+            Some(pacer) => pacer.tick(&mut self.raft, is_syncing_vote),
+            None => self.raft.tick(),
+        }
     }
 
     /// Starts an election now. Does nothing on a leader, or on a node that may not campaign.
@@ -119,6 +127,11 @@ impl<S: Storage> RawNode<S> {
             }
             if is_response(msg_type) && self.raft.tracker().get(message.from).is_none() {
                 return Err(Error::StepPeerNotFound(message.from));
+            }
+            if is_vote_message(msg_type)
+                && let (is_syncing_vote, Some(pacer)) = (self.is_syncing_vote(), &mut self.pacer)
+            {
+                return pacer.step(&mut self.raft, message, is_syncing_vote);
             }
         }
         self.raft.step(message)

@@ -188,7 +188,7 @@ impl Tracker {
     }
 
     /// Whether a quorum agrees.
-    fn agreed(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
+    pub(crate) fn agreed(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
         match self.needs_all {
             false => self.voters.vote_result(vote),
             true => self.voters.unanimous_result(vote),

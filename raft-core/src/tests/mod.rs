@@ -28,6 +28,7 @@ mod lost_majority;
 mod malformed;
 mod membership;
 mod network;
+mod pacer;
 mod read;
 mod snapshots;
 mod transfer;
