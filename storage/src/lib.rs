@@ -21,6 +21,7 @@ pub mod cf;
 pub mod codec;
 #[cfg(not(without_compat))]
 pub mod compat;
+pub mod disk_latency;
 pub mod engine;
 pub mod error;
 pub mod ext;

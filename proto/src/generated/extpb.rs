@@ -82,13 +82,15 @@ pub struct Envelope {
     /// On MsgAppend: the leader cannot commit without a full follower, and admits no further writes.
     #[prost(bool, tag = "4")]
     pub is_required: bool,
-    /// On MsgStoreAlive, like the next two: the sender's disk latency, as raftstore's `LatencyReport`.
+    /// On MsgStoreAlive, like the next three: the sender's disk latency, as storage's `LatencyReport`.
     #[prost(uint32, tag = "5")]
     pub disk_condition: u32,
     #[prost(bool, tag = "6")]
     pub is_disk_suspect: bool,
     #[prost(uint32, tag = "7")]
     pub disk_latency_ticks: u32,
+    #[prost(uint32, tag = "8")]
+    pub disk_mean_wait: u32,
 }
 /// Extends raft_cmdpb.AdminCmdType.
 #[non_exhaustive]
@@ -173,6 +175,35 @@ impl CheckPolicyExt {
         match value {
             "NO_POLICY" => Some(Self::NoPolicy),
             "ASSIGN" => Some(Self::Assign),
+            _ => None,
+        }
+    }
+}
+/// Extends healthpb.DiskCondition.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DiskConditionExt {
+    NoCondition = 0,
+    /// Its syncs are very slow, but so are those of most other stores. It keeps its leaders.
+    VerySlow = 100,
+}
+impl DiskConditionExt {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::NoCondition => "NoCondition",
+            Self::VerySlow => "VerySlow",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NoCondition" => Some(Self::NoCondition),
+            "VerySlow" => Some(Self::VerySlow),
             _ => None,
         }
     }

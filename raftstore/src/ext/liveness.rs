@@ -22,7 +22,7 @@ use proto::{
 use storage::Engine;
 
 use super::{
-    disk::{DiskCondition, DiskState, LatencyReport},
+    disk::{DiskState, LatencyReport},
     partition::contact::Contact,
 };
 use crate::{batch::Router, config::Config, message::PeerMessage, meta::SharedMeta};
@@ -144,9 +144,7 @@ impl Neighbours {
         let mut envelope = Envelope::default();
         envelope.contact = self.living.contact(self.store_id) as u32;
         envelope.disk = disk as u32;
-        envelope.disk_condition = latency.condition as u32;
-        envelope.is_disk_suspect = latency.is_suspect;
-        envelope.disk_latency_ticks = latency.ticks;
+        latency.write_to(&mut envelope);
         let extra_ctx = envelope.to_bytes();
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
@@ -167,12 +165,7 @@ impl Neighbours {
             let envelope = Envelope::of(message);
             router.meta().ext.disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
             self.set_contact(store_id, Contact::from_wire(envelope.contact), router);
-            let latency = LatencyReport {
-                condition: DiskCondition::from_wire(envelope.disk_condition),
-                is_suspect: envelope.is_disk_suspect,
-                ticks: envelope.disk_latency_ticks,
-            };
-            router.disk_monitor().record(store_id, Some(latency));
+            router.disk_monitor().record(store_id, Some(LatencyReport::from(&envelope)));
         }
     }
 }

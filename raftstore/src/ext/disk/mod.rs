@@ -17,17 +17,16 @@
 //! Owner: shared. Invariant: a leader that marks entries as required admits no writes, which bounds those entries.
 
 mod admission;
-mod detector;
 mod gauge;
 mod leadership;
 mod local;
 mod monitor;
 mod replicas;
 
-pub use detector::DiskCondition;
-pub(crate) use detector::LatencyReport;
 pub(crate) use gauge::Gauge;
 pub use local::{DiskState, LocalDisk};
 pub use monitor::DiskMonitor;
 pub(crate) use monitor::is_probe;
 pub(crate) use replicas::Disks;
+pub use storage::disk_latency::DiskCondition;
+pub(crate) use storage::disk_latency::LatencyReport;

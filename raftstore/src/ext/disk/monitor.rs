@@ -1,4 +1,4 @@
-//! Connects the detection of slow and hung disks (`detector.rs`) with the stages, the peers and the driver.
+//! Connects the detection of slow and hung disks ([`Detector`]) with the stages, the peers and the driver.
 //!
 //! Owner: shared; the poller that ticks the store advances it. Invariants: while the disk is healthy, no request and no
 //! peer's tick takes the lock; a stage has at most one probe queued.
@@ -10,9 +10,9 @@ use std::sync::{
 
 use crossbeam_channel::Sender;
 use slog::{Logger, error, info, warn};
-use storage::{Cf, Engine};
+use storage::{Cf, Engine, disk_latency::Detector};
 
-use super::{DiskCondition, DiskState, Gauge, LatencyReport, detector::Detector, gauge::ReaderGauge};
+use super::{DiskCondition, DiskState, Gauge, LatencyReport, gauge::ReaderGauge};
 use crate::{
     apply::ApplyWorker,
     batch::Router,
@@ -48,6 +48,7 @@ struct State {
     /// The gauge and the last sample of each apply worker.
     apply: Vec<(Arc<Gauge>, u32)>,
     readers: Vec<ReaderGauge>,
+    may_probe: bool,
     detector: Detector,
 }
 
@@ -113,13 +114,11 @@ impl DiskMonitor {
         }
 
         state.readers.iter_mut().for_each(ReaderGauge::sample);
-        let (wait, known) = (state.wait(), state.detector.successors.clone());
-        state.detector.tick(wait);
-        if !may_probe {
-            state.detector.own.ticks = 0; // an unused disk only seems fast
-        }
-        let has_new_successor = state.detector.successors.iter().any(|store_id| !known.contains(store_id));
-        let (condition, engine) = (state.detector.own.condition, if state.log_wait == wait { "raft" } else { "kv" });
+        let (log_wait, wait, known) = (state.log_wait, state.wait(), state.detector.successors().to_vec());
+        state.detector.tick(log_wait, wait);
+        state.may_probe = may_probe;
+        let has_new_successor = state.detector.successors().iter().any(|store_id| !known.contains(store_id));
+        let (condition, engine) = (state.detector.report().condition, if log_wait == wait { "raft" } else { "kv" });
         drop(state);
         self.set_condition(condition, engine, logger);
         has_new_successor
@@ -146,26 +145,27 @@ impl DiskMonitor {
     }
 
     pub(crate) fn report(&self) -> LatencyReport {
-        self.lock().detector.own
+        let state = self.lock();
+        let mut report = state.detector.report();
+        if !state.may_probe {
+            report.ticks = 0; // an unused disk only seems fast
+        }
+        report
     }
 
     /// Records another store's report, or with `None` that it is no longer heard.
     pub(crate) fn record(&self, store_id: u64, report: Option<LatencyReport>) {
-        let others = &mut self.lock().detector.others;
-        match report {
-            Some(report) => others.insert(store_id, report),
-            None => others.remove(&store_id),
-        };
+        self.lock().detector.record(store_id, report);
     }
 
     /// The condition of another store's disk; healthy if it is unknown.
     pub(crate) fn condition_of(&self, store_id: u64) -> DiskCondition {
-        self.lock().detector.others.get(&store_id).map(|report| report.condition).unwrap_or_default()
+        self.lock().detector.condition_of(store_id)
     }
 
     /// The stores that should lead instead of this one, because their disks are much faster.
     pub(crate) fn successors(&self) -> Vec<u64> {
-        if self.condition() == DiskCondition::Healthy { Vec::new() } else { self.lock().detector.successors.clone() }
+        if self.condition() == DiskCondition::Healthy { Vec::new() } else { self.lock().detector.successors().to_vec() }
     }
 
     /// Whether the KV engine hangs while the Raft log works, so that this store still counts for a quorum.
