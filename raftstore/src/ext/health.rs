@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use proto::healthpb::{self, StoreHealth};
+use proto::{
+    extpb::DiskConditionExt,
+    healthpb::{self, StoreHealth},
+};
 use raft_core::Role;
 use storage::Engine;
 
@@ -31,11 +34,12 @@ impl HealthReporter {
         let (unheard, disks) = (router.unheard_stores(), &router.meta().ext.disks);
         let applied_before = std::mem::take(&mut self.applied);
         let mut report = StoreHealth { store_id: self.store_id, ..Default::default() };
-        report.set_disk(match disks.monitor.condition() {
-            DiskCondition::Healthy => healthpb::DiskCondition::Healthy,
-            DiskCondition::Slow => healthpb::DiskCondition::Slow,
-            DiskCondition::Hung => healthpb::DiskCondition::Hung,
-        });
+        report.disk = match disks.monitor.condition() {
+            DiskCondition::Healthy if disks.monitor.is_very_slow() => DiskConditionExt::VerySlow as i32,
+            DiskCondition::Healthy => healthpb::DiskCondition::Healthy as i32,
+            DiskCondition::Hung => healthpb::DiskCondition::Hung as i32,
+            _ => healthpb::DiskCondition::Slow as i32,
+        };
         // While the pollers are blocked, the published statuses prove nothing.
         let Some(frozen) = router.meta().ext.last_tick.take() else { return report };
         for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {

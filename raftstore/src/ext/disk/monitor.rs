@@ -26,9 +26,10 @@ use crate::{
 const PROBE_REGION: u64 = 0;
 /// The task that probes an apply worker. `ApplyWork` is released, and cannot get a variant for it.
 const APPLY_PROBE: ApplyWork = ApplyWork::Reload(PROBE_REGION);
-/// Ticks between two probes while some store is suspect, and otherwise.
-const PROBE_TICKS: u64 = 10;
-const IDLE_PROBE_TICKS: u64 = 100;
+/// Ticks between two probes while some store is suspect, and otherwise. They are prime, so that probes do not keep
+/// missing a periodic stall.
+const PROBE_TICKS: u64 = 7;
+const IDLE_PROBE_TICKS: u64 = 97;
 /// Shorter waits for the KV engine are ignored: they include CPU time and ordinary write stalls.
 const MIN_KV_WAIT: u32 = 20;
 
@@ -161,6 +162,11 @@ impl DiskMonitor {
     /// The condition of another store's disk; healthy if it is unknown.
     pub(crate) fn condition_of(&self, store_id: u64) -> DiskCondition {
         self.lock().detector.condition_of(store_id)
+    }
+
+    /// See [`Detector::is_very_slow`].
+    pub(crate) fn is_very_slow(&self) -> bool {
+        self.lock().detector.is_very_slow()
     }
 
     /// The stores that should lead instead of this one, because their disks are much faster.
