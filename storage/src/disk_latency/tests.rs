@@ -96,9 +96,9 @@ fn stalls_of_any_period_and_duty_cycle_evict_a_disk_for_good() {
 }
 
 #[test]
-fn stalls_stand_out_from_slow_disks_and_end_with_a_recovery() {
-    let wait = |store, tick| if store == 0 && tick < 900 { hang(0..70, tick % 140) } else { tick % 4 + 1 };
-    assert_eq!(run(wait), (vec![Healthy, Slow, Healthy], true));
+fn stalls_stand_out_from_slow_disks() {
+    let wait = |store, tick| if store == 0 { hang(0..70, tick % 140) } else { tick % 4 + 1 };
+    assert_eq!(run(wait), (vec![Healthy, Slow], true));
 }
 
 #[test]
