@@ -3,12 +3,13 @@
 //! An election takes two syncs and a round trip. If a fixed timeout is shorter, every campaign is abandoned just before
 //! it succeeds. So the pacer decides which ticks count:
 //!
-//! - A node's election timer is paused while it syncs. It ignores pre-votes until its last vote is durable.
+//! - A node's election timer is paused while it syncs. It ignores pre-votes until its last vote is durable, and
+//!   otherwise responds to them without waiting for its disk.
 //! - A candidate repeats its requests in the same term until a quorum has responded. Only then can it time out.
 //! - Of two rivals, the one of lower [`Rank`] yields. Random timeouts cannot separate them if messages take longer.
 //! - Check-quorum, a transfer, and a voter's wait for the winner last at least twice the measured [`Latency`].
 //!
-//! Owner: [`RawNode`], after [`RawNode::enable_adaptive_timeouts`]. Invariants: the pacer only delays timers and drops
+//! Owner: [`RawNode`], after [`RawNode::enable_adaptive_timeouts`]. Invariants: the pacer only delays timers, and drops
 //! or repeats requests, which is always safe. It never touches the timer that leases rely on ([`Raft::hears_leader`]).
 //! Silence alone lengthens no timeout, so there is no backoff to wait for after a partition.
 
@@ -58,19 +59,6 @@ impl Latency {
     }
 }
 
-/// Extends a timer by pausing it at its start.
-#[derive(Clone, Debug, Default)]
-struct Extension {
-    paused_ticks: usize,
-}
-
-impl Extension {
-    fn pauses(&mut self, is_at_start: bool, ticks: usize) -> bool {
-        self.paused_ticks = if is_at_start && self.paused_ticks < ticks { self.paused_ticks + 1 } else { 0 };
-        self.paused_ticks > 0
-    }
-}
-
 /// The state that lasts for one term.
 #[derive(Clone, Debug, Default)]
 struct TermState {
@@ -86,8 +74,9 @@ struct TermState {
     timed: Option<(u64, usize)>,
     /// Of a leader: the commit index at the last tick.
     committed: u64,
-    check_quorum: Extension,
-    transfer: Extension,
+    /// Of a leader: the ticks for which the current check of its quorum, and the transfer to a target, were paused.
+    check_extension: usize,
+    transfer_extension: Option<(u64, usize)>,
 }
 
 /// Paces the timers of one node.
@@ -134,11 +123,21 @@ impl Pacer {
             state.timed = Some((raft.last_index(), state.now));
         }
         let ticks = self.latency.extension(election_tick);
-        raft.tick_except(PausedTimers {
-            election: state.check_quorum.pauses(raft.election_elapsed == 0, ticks),
-            // The target first catches up, and then campaigns.
-            transfer: state.transfer.pauses(raft.transfer.is_some() && raft.transfer_elapsed() == 0, 2 * ticks),
-        })
+        let election = raft.election_elapsed == 0 && state.check_extension < ticks;
+        state.check_extension = if election { state.check_extension + 1 } else { 0 };
+        let extended = self.transfer_extension(raft);
+        // The target first catches up, and then campaigns.
+        let transfer = extended < 2 * ticks;
+        let has_work = raft.tick_except(PausedTimers { election, transfer });
+        self.state.transfer_extension = raft.transfer_target().map(|to| (to, extended + usize::from(transfer)));
+        has_work
+    }
+
+    fn transfer_extension<S: Storage>(&self, raft: &Raft<S>) -> usize {
+        self.state
+            .transfer_extension
+            .filter(|(to, _)| raft.transfer_target() == Some(*to))
+            .map_or(0, |(_, ticks)| ticks)
     }
 
     /// Replaces [`Raft::step`] for the messages of elections.
@@ -188,7 +187,9 @@ impl Pacer {
             self.state.responded.push(response.from);
             if !self.awaits_quorum(raft) {
                 self.latency.set(self.state.now, raft.config.election_tick);
-                self.state.yield_ticks = if self.state.has_better_rival { 2 * self.latency.ticks } else { 0 };
+                // The remaining votes may still decide. If not, the best rival tries again first.
+                let head_start = if self.state.has_better_rival { 2 * self.latency.ticks } else { 0 };
+                self.state.yield_ticks = self.latency.extension(raft.config.election_tick) / 2 + head_start;
                 raft.election_elapsed = 0;
             }
         }
@@ -226,6 +227,11 @@ impl<S: Storage> RawNode<S> {
     /// timeouts. An owner extends its own deadlines by it. It is 0 without [`RawNode::enable_adaptive_timeouts`].
     pub fn quorum_latency(&self) -> usize {
         self.pacer.as_ref().map_or(0, |pacer| pacer.latency.ticks)
+    }
+
+    /// The ticks by which the transfer in progress has been extended so far. [`Raft::transfer_elapsed`] omits them.
+    pub fn transfer_extension(&self) -> usize {
+        self.pacer.as_ref().map_or(0, |pacer| pacer.transfer_extension(&self.raft))
     }
 
     /// Whether the term or vote is being written. An owner that restores a snapshot reports later writes only after it.

@@ -15,7 +15,7 @@ use crate::membership::Change;
 use crate::pacer::Pacer;
 use crate::raft::{Raft, SoftState};
 use crate::status::Status;
-use crate::validate::{is_local, is_response, is_vote_message};
+use crate::validate::{is_local, is_pre_vote_message, is_response, is_vote_message};
 use crate::{Config, Error, Ready, Result, Storage};
 
 /// A term and a vote. A node must not send messages in a term before both are durable.
@@ -265,6 +265,10 @@ impl<S: Storage> RawNode<S> {
     fn split_messages(&mut self, ready: &mut Ready) {
         let messages = std::mem::take(&mut self.raft.msgs);
         let ballot_is_durable = self.durable_ballot == (self.raft.term, self.raft.vote);
+        // A pre-vote promises nothing. Rivals whose pre-votes wait for a slow disk would split the vote.
+        let may_send_before_persist = |message: &Message| {
+            may_send_before_persist(message) || (self.pacer.is_some() && is_pre_vote_message(message.msg_type()))
+        };
         if ballot_is_durable && messages.iter().all(may_send_before_persist) {
             ready.messages = messages;
         } else if !ballot_is_durable || !messages.iter().any(may_send_before_persist) {

@@ -78,6 +78,11 @@ pub(crate) fn is_vote_message(msg_type: MessageType) -> bool {
     matches!(msg_type, MsgRequestVote | MsgRequestVoteResponse | MsgRequestPreVote | MsgRequestPreVoteResponse)
 }
 
+/// True for a pre-vote request or its response.
+pub(crate) fn is_pre_vote_message(msg_type: MessageType) -> bool {
+    matches!(msg_type, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse)
+}
+
 /// True for a message that is good in any term: a read that a follower forwards may come without one.
 pub(crate) fn is_without_term(msg_type: MessageType, message: &Message) -> bool {
     msg_type == MessageType::MsgReadIndex && message.term == 0
