@@ -134,14 +134,14 @@ impl DiskMonitor {
                 error!(logger, "disk is hung: a read or write does not finish; avoiding leadership; check the device";
                     "data_dir" => dir, "engine" => engine);
             }
-            DiskCondition::Slow if before == DiskCondition::Hung => {
+            DiskCondition::Healthy => info!(logger, "disk has recovered"; "data_dir" => dir),
+            _ if before == DiskCondition::Hung => {
                 info!(logger, "disk responds again; avoiding leadership until it keeps up"; "data_dir" => dir);
             }
-            DiskCondition::Slow => {
+            _ => {
                 warn!(logger, "disk is much slower than those of other stores; avoiding leadership; check the device";
                     "data_dir" => dir);
             }
-            DiskCondition::Healthy => info!(logger, "disk has recovered"; "data_dir" => dir),
         }
     }
 
