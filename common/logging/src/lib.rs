@@ -3,9 +3,11 @@
 //! A process builds one [`Log`] and hands its logger down; there is no global logger. The thread `log` formats and
 //! writes the records, which wait for it in a bounded queue. Invariants: a record is one line, and logging neither
 //! blocks nor panics. Records that find the queue or the disk full are dropped, and the log says later how many.
+//! The same goes for warnings and errors that repeat too often (`limit.rs`).
 
 mod format;
 mod hangup;
+mod limit;
 mod output;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,8 @@ use slog_async::{Async, AsyncGuard};
 
 pub use self::format::Format;
 pub use self::hangup::block_sighup;
+use self::limit::RateLimited;
+pub use self::limit::UNLIMITED;
 use self::output::Output;
 
 /// Records that may wait for the log thread.
@@ -72,7 +76,7 @@ impl Log {
         let lines = Lines { output: output.clone(), format, has_colours };
         let (queue, thread) = Async::new(lines).chan_size(QUEUE).thread_name("log".to_owned()).build_with_guard();
         // The filter comes before the queue, so that a record below the level costs one comparison.
-        let logger = Logger::root(LevelFilter::new(queue, level).ignore_res(), o!());
+        let logger = Logger::root(LevelFilter::new(RateLimited::new(queue), level).ignore_res(), o!());
         Ok(Self { logger, output, _thread: thread })
     }
 

@@ -63,3 +63,16 @@ fn a_logger_that_outlives_its_log_discards_records() {
     info!(logger, "too late");
     assert_eq!(fs::read_to_string(file).unwrap(), "");
 }
+
+#[test]
+fn a_repeated_warning_is_suppressed_without_hiding_other_lines() {
+    let text = logged(Format::Text, |log| {
+        for number in 0..=40 {
+            warn!(log.new(o!("region" => number / 40)), "disk full"; "error" => format!("{number}.log"));
+            warn!(log, #UNLIMITED, "slow request");
+            info!(log, "split");
+        }
+    });
+    assert_eq!(["disk full", "slow request", "split"].map(|message| text.matches(message).count()), [4, 41, 41]);
+    assert!(text.contains("disk full, region: 1, error: 40.log, suppressed: 37\n"), "{text}");
+}
