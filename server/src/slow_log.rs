@@ -54,7 +54,8 @@ impl SlowLog {
         }
         let admitted = self.limit.lock().unwrap_or_else(PoisonError::into_inner).admit(request.ended);
         if let Some(suppressed) = admitted {
-            warn!(self.log, "slow request"; "command" => request.command.name(), "region" => request.region_id,
+            warn!(self.log, #logging::UNLIMITED, "slow request";
+                "command" => request.command.name(), "region" => request.region_id,
                 "failed" => request.failed, "total_ms" => millis(request.total), Stages(request),
                 "suppressed" => suppressed);
         }

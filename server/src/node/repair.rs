@@ -218,7 +218,7 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
     for part in pairs.damaged.iter().map(|position| &parts[*position]) {
         let region = part.state.as_ref().and_then(|state| state.region.as_ref()).map(|region| region.id);
         let region = region.map_or_else(|| "none".to_owned(), |id| id.to_string());
-        error!(log, "data in a corrupted SST file is lost on this store"; "region" => region,
+        error!(log, #logging::UNLIMITED, "data in a corrupted SST file is lost on this store"; "region" => region,
             "start_key" => hex(&part.range.0), "end_key" => hex(&part.range.1));
     }
     let lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.clone());
