@@ -231,6 +231,11 @@ impl<S: Storage> Raft<S> {
         // lab:end
     }
 
+    /// True if the leader of the current term has sent entries that conflict with entries that are committed here.
+    pub fn conflicts_with_leader(&self) -> bool {
+        self.term > 0 && self.conflict_logged_term == self.term
+    }
+
     /// True if the leader's entries conflict with entries that are committed here. This happens only after a disk has
     /// lost durable data, for example when it was restored from an old backup. The leader would take a response as an
     /// acknowledgement of entries that this node does not have.
