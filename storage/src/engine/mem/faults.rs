@@ -3,7 +3,7 @@
 //! A write that fails leaves nothing behind: batches are atomic. Faults are set, never added up: setting one replaces what was set
 //! before.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 pub use kv_types::disk::MemFault;
 
@@ -13,12 +13,14 @@ use crate::{Error, Result};
 #[derive(Clone, Default)]
 pub struct MemFaults {
     state: Arc<Mutex<State>>,
+    resumed: Arc<Condvar>,
 }
 
 #[derive(Default)]
 struct State {
     failing: Option<(MemFault, u64)>,
     free_bytes: Option<u64>,
+    is_hung: bool,
     injected: u64,
 }
 
@@ -34,14 +36,27 @@ impl MemFaults {
         self.state().free_bytes = bytes;
     }
 
+    /// Blocks writes until [`MemFaults::clear`], while reads go on. Only for tests with threads.
+    pub fn hang_writes(&self) {
+        self.state().is_hung = true;
+    }
+
+    pub(super) fn wait_while_hung(&self) {
+        let mut state = self.state();
+        state.injected += u64::from(state.is_hung);
+        drop(self.resumed.wait_while(state, |state| state.is_hung));
+    }
+
     /// Lifts every fault.
     pub fn clear(&self) {
         let mut state = self.state();
         state.failing = None;
         state.free_bytes = None;
+        state.is_hung = false;
+        self.resumed.notify_all();
     }
 
-    /// How many writes and syncs failed by these faults so far.
+    /// How many writes and syncs failed or hung by these faults so far.
     pub fn injected(&self) -> u64 {
         self.state().injected
     }

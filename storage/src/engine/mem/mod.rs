@@ -183,6 +183,7 @@ impl Engine for MemEngine {
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
+        self.faults.wait_while_hung();
         let mut state = self.state();
         state.check_running()?;
         self.faults.admit(batch.size_bytes())?;
