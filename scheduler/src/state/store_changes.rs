@@ -12,7 +12,7 @@ use super::records::{self, key_of, put_message};
 use crate::ext::hooks;
 
 impl<E: Engine> Cluster<E> {
-    /// Registers a store, or updates it; durable when it returns.
+    /// Registers a store, or updates it; durable when it returns, unless it only counts the incarnation up.
     ///
     /// # Errors
     /// [`Error::StoreTombstone`] for a removed id, [`Error::DuplicateAddress`] when another live store has the address.
@@ -73,7 +73,11 @@ impl<E: Engine> Cluster<E> {
     pub(super) fn commit_store(&mut self, store: Store) -> Result<()> {
         let mut batch = WriteBatch::new();
         put_message(&mut batch, key_of(records::STORES, store.id), &store);
-        self.records.commit(batch, Durability::Sync)?;
+        // A store counts its incarnation up after every heartbeat. To lose that write is the same as to lose the
+        // request, after which the store registers again.
+        let previous = Store { incarnation: store.incarnation.wrapping_sub(1), ..store.clone() };
+        let only_counts = self.stores.get(store.id).is_ok_and(|known| known.meta == previous);
+        self.records.commit(batch, if only_counts { Durability::Buffered } else { Durability::Sync })?;
         self.stores.put(store);
         Ok(())
     }
