@@ -35,7 +35,8 @@ impl HealthReport {
                 "no-scheduler-leader",
                 Severity::Critical,
                 format!("No scheduler leader responds ({cause})."),
-                "Check --scheduler and the certificates, and start a majority of the schedulers.",
+                "Check --scheduler and the certificates, and start a majority of the schedulers. If they run, their \
+                 /ready shows whether a disk is full or hung.",
             ),
             Error::Scheduler(cause) if is_denied(cause) => problem(
                 DENIED,

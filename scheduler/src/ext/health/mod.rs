@@ -10,6 +10,8 @@ mod labels;
 mod monitor;
 mod problem;
 mod regions;
+#[cfg(feature = "shell")]
+pub(crate) mod schedulers;
 pub(crate) mod stores;
 
 use std::cmp::Reverse;
@@ -36,6 +38,8 @@ pub struct Observations {
     pub unreachable_schedulers: Vec<Member>,
     /// The schedulers that vote, but cannot read their state.
     pub corrupted_schedulers: Vec<Member>,
+    /// The faults of the schedulers' disks and logs.
+    pub scheduler_problems: Vec<HealthProblem>,
     /// The etcd keys under [`proto::RESTORE_MARKER_PREFIX`], with their values.
     pub restore_markers: Vec<(bytes::Bytes, bytes::Bytes)>,
 }
@@ -51,6 +55,7 @@ impl<E: Engine> Cluster<E> {
         let observed = &self.ext.monitor.observations;
         let mut problems: Vec<_> = observed.unreachable_schedulers.iter().map(unreachable_scheduler).collect();
         problems.extend(observed.corrupted_schedulers.iter().map(corrupted_scheduler));
+        problems.extend_from_slice(&observed.scheduler_problems);
         problems.extend(self.placement_problems(regions));
         problems.extend(self.label_problems());
         problems.extend(self.clock_problems());

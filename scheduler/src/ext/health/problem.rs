@@ -42,7 +42,7 @@ kinds! {
     StoreRemoving "store-removing" "A store is being removed.",
     StoreUnregistered "store-unregistered" "An unknown store holds replicas.",
     LinkBroken "link-broken" "A store's Raft messages do not reach other stores.",
-    LowDisk "low-disk" "A store has little free space.",
+    LowDisk "low-disk" "A store has little free space, or a scheduler has none.",
     SlowDisk "slow-disk" "A disk is much slower than the others.",
     HungDisk "hung-disk" "A disk does not complete writes.",
     UnusedLabel "unused-label" "A label has no effect on placement.",
@@ -60,6 +60,8 @@ kinds! {
     RegionUnderReplicated "region-under-replicated" "Replicas are missing, and no store can take them.",
     RegionRepairing "region-repairing" "Replicas are to be added, moved or removed.",
     RegionOversized "region-oversized" "Regions above the size limit cannot be split.",
+
+    SchedulerDiverged "scheduler-diverged" "A scheduler has committed entries that the leader lacks.",
 }
 
 impl Kind {
