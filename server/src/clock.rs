@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use client::SchedulerClient;
 use raftstore::raft_storage::no_timestamp;
-use rustix::time::{ClockId, clock_gettime};
 use storage::ext::async_commit::Timestamps;
 use storage::ext::lock_wait::{Sleep, Timer};
 
@@ -23,12 +22,7 @@ impl storage::raw::WallClock for SystemClock {
 /// For leases. It goes on while the machine sleeps, where the system has such a clock: a leader that wakes up has no lease left.
 impl raftstore::Clock for SystemClock {
     fn now(&self) -> u64 {
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        const ID: ClockId = ClockId::Boottime;
-        #[cfg(not(any(target_os = "linux", target_os = "android")))]
-        const ID: ClockId = ClockId::Monotonic;
-        let now = clock_gettime(ID);
-        now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
+        program::lease_clock().as_nanos() as u64
     }
 }
 

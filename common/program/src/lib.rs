@@ -1,8 +1,9 @@
-//! What the programs share: their version, the parsing of flags, sizes and durations, and their manual pages.
+//! What the programs share: their version, lease clock and manual pages, and the parsing of flags, sizes and durations.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
 mod characters;
+mod clock;
 mod duration;
 mod manual;
 mod sibling;
@@ -14,6 +15,7 @@ use std::{env, sync::OnceLock};
 use clap::error::ErrorKind;
 
 pub use characters::is_invisible;
+pub use clock::lease_clock;
 pub use duration::{parse_duration, parse_seconds};
 pub use size::{Kilo, parse_size};
 pub use target::{ENVIRONMENT_HELP, Target};

@@ -42,6 +42,20 @@ pub fn not_leading() -> Error {
     Error::Region(Box::new(errorpb::Error { message: "not leader".into(), not_leader, ..Default::default() }))
 }
 
+/// The error for a request that was not executed, and may succeed later.
+pub(crate) fn unavailable(message: &str) -> Error {
+    Error::Region(Box::new(errorpb::Error { message: message.to_owned(), ..Default::default() }))
+}
+
+/// The error for a write that is in the log, and that this leader or the next may still commit.
+#[cfg(feature = "shell")]
+pub(crate) fn undetermined(cause: &Error) -> Error {
+    let cause = if let Error::Region(refusal) = cause { refusal.message.clone() } else { cause.to_string() };
+    let message = format!("result undetermined: the request may or may not have been applied ({cause})");
+    let undetermined_result = Some(errorpb::UndeterminedResult::default());
+    Error::Region(Box::new(errorpb::Error { message, undetermined_result, ..Default::default() }))
+}
+
 fn no_tables<T>() -> Result<T> {
     Err(Error::Engine { message: "the scheduler's state does not support SST files".to_owned() })
 }

@@ -80,7 +80,8 @@ impl<E: Engine> Member<E> {
         let raft = &self.node.raft;
         let (own, tracker) = (raft.id(), raft.tracker());
         if tracker.get(member_id).is_none() {
-            return Err(Refused::Unknown(member_id));
+            let is_being_written = self.members.contains_key(&member_id);
+            return if is_being_written { Ok(Progress::Pending) } else { Err(Refused::Unknown(member_id)) };
         }
         let rest = || tracker.iter().filter(|(id, _)| *id != member_id && tracker.voters().contains(*id));
         let running = rest().filter(|(id, progress)| *id == own || progress.recent_active).count();

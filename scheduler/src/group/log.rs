@@ -10,6 +10,8 @@
 //!
 //! Both column families are written in one step ([`Update`]), so the state and the applied index are never apart, and a crash takes the newest
 //! writes of both alike.
+//!
+//! Raft reads the log while an update is being written, so no read may depend on whether the engine shows it yet.
 
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;
@@ -19,7 +21,7 @@ use prost::Message;
 use proto::pdpb;
 use raft_core::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft_core::{Error, RaftState, Storage, entry_size};
-use storage::{Cf, Cursor, Durability, Engine, WriteBatch};
+use storage::{Cf, Cursor, Durability, Engine, Reader, WriteBatch};
 
 use super::change;
 use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES};
@@ -174,26 +176,23 @@ impl<E: Engine> Log<E> {
         Update { batch: WriteBatch::new(), next: self.now.clone() }
     }
 
-    /// Writes all of it, or nothing.
-    pub(super) fn write(&mut self, update: &Update, durability: Durability) -> storage::Result<()> {
-        if !update.batch.is_empty() {
-            self.engine.write(update.batch.clone(), durability)?;
-            self.now = update.next.clone();
-        }
-        Ok(())
+    /// Records that an update is written.
+    pub(super) fn finish(&mut self, update: Update) {
+        self.now = update.next;
     }
 
-    /// Drops what is far behind the applied index from the log.
-    pub(super) fn truncate(&self, update: &mut Update) {
-        let (from, applied) = (update.next.truncated.index, update.next.applied);
+    /// Makes the update that is written next drop old applied entries. They count as compacted from now on.
+    pub(super) fn truncate(&mut self, update: &mut Update) {
+        let (from, applied) = (update.next.truncated.index, self.now.applied);
         let index = match () {
+            () if applied <= from => return,
             () if applied >= from + 2 * KEPT_ENTRIES => applied - KEPT_ENTRIES,
             () if update.next.bytes > MAX_LOG_BYTES => from + (applied - from) / 2,
             () => return,
         };
-        // An entry of the update itself is too new to go.
         let Ok(term) = self.term(index) else { return };
         update.next.truncated = Truncated { index, term };
+        self.now.truncated = update.next.truncated;
         update.next.bytes /= 2;
         put(&mut update.batch, TRUNCATED, &update.next.truncated);
         update.batch.delete_range(Cf::Raft, entry_key(from), entry_key(index + 1));
@@ -212,6 +211,20 @@ impl<E: Engine> Log<E> {
 }
 
 impl Update {
+    /// An empty update that is to be written after this one.
+    pub(super) fn successor(&self) -> Self {
+        Self { batch: WriteBatch::new(), next: self.next.clone() }
+    }
+
+    pub(super) fn batch(&self) -> &WriteBatch {
+        &self.batch
+    }
+
+    /// Adds a write that reaches the disk and changes nothing.
+    pub(super) fn add_probe(&mut self) {
+        self.set_hard_state(self.next.hard_state);
+    }
+
     /// Replaces the log and the state by a snapshot.
     pub(super) fn restore(&mut self, snapshot: &Snapshot) -> Result<(), prost::DecodeError> {
         let SnapshotMetadata { conf_state, index, term } = snapshot.metadata.clone().unwrap_or_default();
@@ -316,12 +329,13 @@ impl<E: Engine> Storage for Log<E> {
 
     /// The state is a few megabytes in most clusters, so it is read at once, and kept nowhere.
     fn snapshot(&self, request_index: u64, _: u64) -> raft_core::Result<Snapshot> {
-        let index = self.now.applied;
+        let state = self.engine.snapshot();
+        let Applied { index, members } = load(&state, APPLIED).map_err(|error| self.failed(error))?.unwrap_or_default();
         if index < request_index {
             return Err(Error::SnapshotTemporarilyUnavailable);
         }
-        let metadata = SnapshotMetadata { conf_state: Some(self.now.members.clone()), index, term: self.term(index)? };
-        let mut cursor = self.engine.passing_cursor(Cf::Default, None, None).map_err(|error| self.failed(error))?;
+        let metadata = SnapshotMetadata { conf_state: members, index, term: self.term(index)? };
+        let mut cursor = state.passing_cursor(Cf::Default, None, None).map_err(|error| self.failed(error))?;
         cursor.seek_to_first();
         let data = change::encode_pairs(std::iter::from_fn(|| {
             let pair = cursor.valid().then(|| (cursor.key().to_vec().into(), cursor.value().to_vec().into()));
@@ -346,7 +360,7 @@ fn put(batch: &mut WriteBatch, key: &'static [u8], message: &impl Message) {
     batch.put(Cf::Raft, key, message.encode_to_vec());
 }
 
-fn load<M: Message + Default>(engine: &impl Engine, key: &[u8]) -> storage::Result<Option<M>> {
+fn load<M: Message + Default>(engine: &impl Reader, key: &[u8]) -> storage::Result<Option<M>> {
     engine.get(Cf::Raft, key)?.map(|value| decode(key, &value)).transpose()
 }
 

@@ -2,6 +2,7 @@
 //!
 //! It waits for nothing. Its owner calls [`Member::work`] after everything that it has told it, and looks at [`Member::view`] and
 //! [`Member::outcome`] for what has come of it. Time is a parameter: milliseconds that never go back, with any beginning.
+//! They must include the time for which the machine was suspended.
 //!
 //! Invariants: there is a session only while this member leads, and only one that began with everything in the log applied; a lease ends before
 //! anybody else can have been elected. For the latter a member that was started votes for nobody during one election timeout, as it does not
@@ -15,12 +16,15 @@ use proto::pdpb;
 use raft_core::eraftpb::{Entry, Message, MessageType};
 use raft_core::{RawNode, Ready, decode_conf_change, is_conf_change};
 use slog::{Logger, error, info, warn};
-use storage::{Durability, Engine, WriteBatch};
+use storage::{Engine, WriteBatch};
 
 use super::corruption::{CORRUPTED, Tenure};
+use super::disk::Disk;
 use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
 use super::reach::Reach;
+use super::status::{Peers, STATUS};
+use super::writes::Writes;
 use super::{LEASE_MS, change, joining, settings};
 use crate::state::records::{MEMBERS, Records};
 
@@ -48,7 +52,7 @@ pub struct View {
     pub term: u64,
     /// The last entry that is in its state.
     pub applied: u64,
-    /// What the disk has refused to write, until it does; or the corruption that a sole member has found.
+    /// Why it cannot write or commit, until it can; or the corruption that a sole member has found.
     pub failure: Option<storage::Error>,
 }
 
@@ -56,8 +60,8 @@ impl View {
     /// The session in which the member answers clients at this moment, or why it cannot. `None`: it leads, and will know in a moment.
     pub fn answering_at(&self, now_ms: u64) -> Option<storage::Result<u64>> {
         match (&self.failure, self.session) {
-            (Some(failure), _) => Some(Err(failure.clone())),
             _ if !self.leads => Some(Err(not_leading())),
+            (Some(failure), _) => Some(Err(failure.clone())),
             (None, Some((session, until_ms))) if now_ms < until_ms => Some(Ok(session)),
             _ => None,
         }
@@ -69,6 +73,8 @@ struct Session {
     number: u64,
     term: u64,
     lease_until_ms: u64,
+    /// The last round in which a quorum has confirmed this leader.
+    confirmed_round: u64,
 }
 
 /// See the module's documentation.
@@ -83,9 +89,12 @@ pub struct Member<E: Engine> {
     /// See [`Member::corrupted_members`].
     pub(super) corrupted_followers: BTreeSet<u64>,
     pub(super) tenure: Tenure,
-    /// What the disk has refused. Nothing else is begun before it is written.
-    unwritten: Option<(Ready, Update)>,
-    failure: Option<storage::Error>,
+    /// The number of the last request for a lease.
+    round: u64,
+    lease_ms: u64,
+    pub(super) writes: Writes,
+    pub(super) disk: Disk,
+    pub(super) peers: Peers,
     pub(super) reach: Reach,
     /// See [`Member::is_state_current`].
     is_state_current: bool,
@@ -111,12 +120,16 @@ impl<E: Engine> Member<E> {
             handed_over_in: 0,
             corrupted_followers: BTreeSet::new(),
             tenure: Tenure::default(),
-            unwritten: None,
-            failure: None,
+            round: 0,
+            lease_ms: LEASE_MS,
+            writes: Writes::default(),
+            disk: Disk::default(),
+            peers: Peers::default(),
             reach: Reach::default(),
             is_state_current: false,
             logger,
         };
+        member.node.enable_adaptive_timeouts();
         if member.is_alone() {
             // Nobody else could lead, so there is nothing to wait for.
             member.node.campaign().map_err(|error| storage::Error::Engine { message: error.to_string() })?;
@@ -124,10 +137,18 @@ impl<E: Engine> Member<E> {
         Ok(member)
     }
 
+    /// Shortens the lease for clocks whose rates may be off by `percent`. At 100 there is none.
+    #[cfg(any(feature = "shell", test))]
+    pub(crate) fn set_max_clock_drift(&mut self, percent: u64) {
+        self.lease_ms = settings::lease_ms(percent);
+    }
+
     /// One tick of the clock, [`super::TICK_MS`] after the last one or later.
     pub fn tick(&mut self, now_ms: u64) {
         self.node.tick();
         self.reach.tick(now_ms, self.node.raft.leader_id());
+        self.tick_peers();
+        self.tick_disk();
         if self.corruption().is_some() {
             self.tick_corrupted();
         } else if self.node.raft.is_leader() {
@@ -135,6 +156,7 @@ impl<E: Engine> Member<E> {
                 // Nobody has taken it, and this member cannot answer in this term any more.
                 self.hand_over();
             }
+            self.avoid_faulty_disk();
             self.follow_the_stores();
             self.ask_for_lease(now_ms);
             self.promote_learners();
@@ -144,6 +166,13 @@ impl<E: Engine> Member<E> {
     /// Takes in a message of another member.
     pub fn step(&mut self, message: Message) {
         let (kind, from, term, priority) = (message.msg_type(), message.from, message.term, message.priority);
+        if message.msg_type == STATUS {
+            return self.record_status(message);
+        }
+        // They would pile up in memory. The leader sends them again.
+        if matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot) && self.is_disk_blocked() {
+            return;
+        }
         // What cannot be used is ignored.
         drop(self.node.step(message));
         let raft = &self.node.raft;
@@ -173,8 +202,14 @@ impl<E: Engine> Member<E> {
         message
     }
 
-    fn outgoing(&self, messages: &mut Vec<Message>) -> impl Iterator<Item = Message> {
-        messages.drain(..).filter(|message| !self.withholds(message)).map(|message| self.annotate(message))
+    pub(super) fn outgoing(&self, messages: &mut Vec<Message>) -> impl Iterator<Item = Message> {
+        // A member that cannot write its own vote must not campaign.
+        let is_futile =
+            |message: &Message| message.msg_type() == MessageType::MsgRequestPreVote && self.is_disk_blocked();
+        messages
+            .drain(..)
+            .filter(move |message| !self.withholds(message) && !is_futile(message))
+            .map(|message| self.annotate(message))
     }
 
     /// Records that a store reaches this member.
@@ -199,7 +234,8 @@ impl<E: Engine> Member<E> {
         if raft.transfer_target().is_some() {
             return;
         }
-        if let Some(to) = self.reach.take_successor(|id| raft.tracker().voters().contains(id)) {
+        let can_lead = |id| raft.tracker().voters().contains(id) && self.peers.get(id).can_append();
+        if let Some(to) = self.reach.take_successor(can_lead) {
             warn!(self.logger, "more stores reach another scheduler than this leader; check the network";
                 "other_member" => to, "stores_reaching_leader" => self.reach.stores());
             self.hand_over_to(to);
@@ -238,7 +274,7 @@ impl<E: Engine> Member<E> {
         if raft.applied() >= at.index {
             return Some(raft.log_term(at.index) == Some(at.term));
         }
-        if !raft.is_leader() || raft.term() != at.term { Some(false) } else { None }
+        if !raft.is_leader() || raft.term() != at.term || self.write_failure().is_some() { Some(false) } else { None }
     }
 
     /// Nobody can tell what has become of a write: the state is to be loaded anew, once everything in the log is applied.
@@ -246,13 +282,18 @@ impl<E: Engine> Member<E> {
         self.session = None;
     }
 
-    /// Gives the leadership to the member that has most of the log. Returns false if this one does not lead, or nobody else could.
+    /// Gives the leadership to a member with a good disk and most of the log. Returns false if this one does not
+    /// lead, or nobody else could.
     pub fn hand_over(&mut self) -> bool {
         let raft = &self.node.raft;
         let others = raft.tracker().iter().filter(|(id, _)| *id != raft.id() && raft.tracker().voters().contains(*id));
         let others = others.filter(|(id, _)| !self.corrupted_followers.contains(id));
         // Nobody counts as active at the moment at which the leader begins to count anew.
-        let best = others.max_by_key(|(_, progress)| (progress.recent_active, progress.matched));
+        let best = others.max_by_key(|(id, progress)| {
+            let status = self.peers.get(*id);
+            let is_healthy = self.peers.is_heard(*id) && status.disk_fault().is_none();
+            (status.can_append(), progress.recent_active, is_healthy, progress.matched)
+        });
         let Some((to, _)) = best.filter(|_| raft.is_leader()) else { return false };
         self.hand_over_to(to)
     }
@@ -265,49 +306,40 @@ impl<E: Engine> Member<E> {
         self.node.transfer_leader(to).is_ok()
     }
 
-    /// Does everything that follows from what this member was told.
+    /// Does everything that follows from what this member was told, and waits for the disk.
     ///
     /// # Errors
-    /// Those of the disk. The same is tried again with the next call; until it succeeds, nothing else is.
+    /// Those of the disk. The same write is tried again with the next call; until it succeeds, no other is.
     pub fn work(&mut self, now_ms: u64, mut send: impl FnMut(Message)) -> storage::Result<()> {
         loop {
+            self.advance(now_ms, &mut send);
+            let Some((batch, durability)) = self.begin_write() else { return Ok(()) };
+            let result = self.node.store().engine().write(batch, durability);
+            self.finish_write(result, &mut send)?;
+        }
+    }
+
+    /// Like [`Member::work`], but only queues the writes for [`Member::begin_write`].
+    pub(crate) fn advance(&mut self, now_ms: u64, send: &mut dyn FnMut(Message)) {
+        self.send_status(send);
+        loop {
             self.resign_if_corrupted();
-            while self.unwritten.is_some() || self.node.has_ready() {
-                let (mut ready, update) = match self.unwritten.take() {
-                    Some(refused) => refused,
-                    None => {
-                        let mut ready = self.node.ready();
-                        // These need not wait for the disk.
-                        self.outgoing(&mut ready.messages).for_each(&mut send);
-                        self.extend_lease(&ready);
-                        let update = self.plan(&ready);
-                        (ready, update)
-                    }
-                };
-                let durability = if ready.must_sync { Durability::Sync } else { Durability::Buffered };
-                if let Err(error) = self.node.mut_store().write(&update, durability) {
-                    self.unwritten = Some((ready, update));
-                    self.end_session();
-                    self.failure = Some(error.clone());
-                    return Err(error);
-                }
-                self.failure = None;
-                self.outgoing(&mut ready.persisted_messages).for_each(&mut send);
-                if update.changes_members() {
-                    self.members = load_members(self.node.store().engine())?;
-                }
-                self.node.advance(ready);
+            while self.node.has_ready() {
+                let mut ready = self.node.ready();
+                // These need not wait for the disk.
+                self.outgoing(&mut ready.messages).for_each(&mut *send);
+                self.extend_lease(&ready);
+                self.queue_write(ready, send);
             }
             if !self.follow_leadership() {
-                return Ok(());
+                return;
             }
             self.ask_for_lease(now_ms);
         }
     }
 
     /// What is to be written for a Ready: the log, and what it changes in the state.
-    fn plan(&mut self, ready: &Ready) -> Update {
-        let mut update = self.node.store().update();
+    pub(super) fn plan(&mut self, ready: &Ready, update: &mut Update) {
         if let Some(Err(error)) = ready.snapshot.as_ref().map(|snapshot| update.restore(snapshot)) {
             panic!("S-SNAPSHOT: cannot decode the leader's snapshot: {error}");
         }
@@ -316,13 +348,11 @@ impl<E: Engine> Member<E> {
             update.set_hard_state(hard_state);
         }
         for entry in &ready.committed_entries {
-            self.apply(entry, &mut update);
+            self.apply(entry, update);
         }
         if let Some(last) = ready.committed_entries.last() {
             update.set_applied(last.index);
-            self.node.store().truncate(&mut update);
         }
-        update
     }
 
     fn apply(&mut self, entry: &Entry, update: &mut Update) {
@@ -350,29 +380,48 @@ impl<E: Engine> Member<E> {
             info!(self.logger, "no longer the leader"; "term" => term);
             self.session = None;
         }
+        if self.writes.failure.is_some() {
+            return false;
+        }
         let knows_all = raft.committed_in_term() && raft.applied() == raft.last_index();
         if self.session.is_some() || !leads || !knows_all || self.handed_over_in == term {
             return false;
         }
         self.sessions += 1;
-        self.session = Some(Session { number: self.sessions, term, lease_until_ms: 0 });
+        self.session = Some(Session { number: self.sessions, term, lease_until_ms: 0, confirmed_round: 0 });
         info!(self.logger, "became the leader"; "term" => term, "members" => self.members.len());
         true
     }
 
-    /// Asks the others whether this member still leads. Their answer counts from now.
-    fn ask_for_lease(&mut self, now_ms: u64) {
+    /// Asks the others whether this member still leads. Their answer counts from now. Returns the round's number.
+    pub(crate) fn ask_for_lease(&mut self, now_ms: u64) -> u64 {
+        self.round += 1;
         if !self.is_alone() {
             // Before its first commit a leader has nothing to extend.
-            drop(self.node.read_index(Bytes::copy_from_slice(&now_ms.to_be_bytes())));
+            drop(self.node.read_index([now_ms, self.round].map(u64::to_be_bytes).concat().into()));
         }
+        self.round
+    }
+
+    /// The session, if a quorum has confirmed it in `round` or later. A request that arrived before that round may be
+    /// served in it, whatever the clocks do.
+    #[cfg(any(feature = "shell", test))]
+    pub(crate) fn confirmed_session(&self, round: u64) -> Option<u64> {
+        self.session.filter(|session| session.confirmed_round >= round).map(|session| session.number)
+    }
+
+    /// How long a request waits for a confirmation, or for a new leader's session. Slow quorums get longer.
+    #[cfg(any(feature = "shell", test))]
+    pub(crate) fn confirmation_timeout_ms(&self) -> u64 {
+        2 * (super::ELECTION_TICKS + self.node.quorum_latency()) as u64 * super::TICK_MS
     }
 
     fn extend_lease(&mut self, ready: &Ready) {
         let Some(session) = &mut self.session else { return };
         for read in &ready.read_states {
-            let asked_ms = <[u8; 8]>::try_from(&read.request_ctx[..]).map_or(0, u64::from_be_bytes);
-            session.lease_until_ms = session.lease_until_ms.max(asked_ms + LEASE_MS);
+            let ([asked_ms, round], _) = read.request_ctx.as_chunks() else { continue };
+            session.lease_until_ms = session.lease_until_ms.max(u64::from_be_bytes(*asked_ms) + self.lease_ms);
+            session.confirmed_round = session.confirmed_round.max(u64::from_be_bytes(*round));
         }
     }
 
@@ -396,12 +445,12 @@ impl<E: Engine> Member<E> {
             learners: self.node.raft.tracker().configuration().learners.clone(),
             term: self.node.raft.term(),
             applied: self.node.raft.applied(),
-            failure: self.failure.as_ref().or(self.corruption().filter(|_| self.is_alone())).cloned(),
+            failure: self.write_failure().or_else(|| self.corruption().filter(|_| self.is_alone()).cloned()),
         }
     }
 }
 
-fn load_members<E: Engine>(engine: &E) -> storage::Result<Arc<BTreeMap<u64, pdpb::Member>>> {
+pub(super) fn load_members<E: Engine>(engine: &E) -> storage::Result<Arc<BTreeMap<u64, pdpb::Member>>> {
     let members: Vec<pdpb::Member> = Records::new(engine.clone()).load_all(MEMBERS).map_err(|error| match error {
         crate::state::Error::Storage(error) => error,
         error => storage::Error::Corrupted { message: error.to_string() },

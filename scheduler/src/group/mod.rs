@@ -11,10 +11,12 @@
 //! - Ids and timestamps are reserved through the log, in windows. A session starts after the previous window, so none
 //!   is issued twice, even by a deposed leader.
 //! - Timestamps must also increase, so a leader issues them only under a *lease*. It renews the lease with a quorum on
-//!   every tick, for a time in which that quorum elects no other leader.
+//!   every tick, for a time in which that quorum elects no other leader. Without a lease, a request waits until a
+//!   quorum has confirmed the leader, as in ReadIndex.
+//! - Ticks and messages never wait for the disk (`writes.rs`).
 //!
-//! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`). An operator can
-//! request a transfer too (`transfer.rs`).
+//! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`), and so does one whose
+//! disk is slow, hung or full (`disk.rs`). An operator can request a transfer too (`transfer.rs`).
 //!
 //! Owner: whoever holds the [`Member`]. In the process that is a mutex (`shell::replica`), in the tests a simulation with a clock of its own.
 //!
@@ -22,14 +24,17 @@
 
 mod change;
 mod corruption;
-mod engine;
+mod disk;
+pub(crate) mod engine;
 mod joining;
 mod log;
 mod member;
 mod reach;
-mod settings;
+pub(crate) mod settings;
+pub(crate) mod status;
 #[cfg(any(feature = "shell", test))]
 pub(crate) mod transfer;
+mod writes;
 
 pub use engine::{Proposer, Replicated, not_leading};
 pub use joining::{Progress, Refused};

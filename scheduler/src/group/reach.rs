@@ -58,9 +58,13 @@ impl Reach {
     }
 
     /// Whether a follower has responded to a recent heartbeat.
-    #[cfg(any(feature = "shell", test))]
     pub(super) fn has_report(&self, member_id: u64) -> bool {
         self.reports.contains_key(&member_id)
+    }
+
+    /// Whether a follower responds, and at least as many stores reach it as this member.
+    pub(super) fn is_as_reachable(&self, member_id: u64) -> bool {
+        self.reports.get(&member_id).is_some_and(|report| report.stores >= self.stores())
     }
 
     /// Drops what has expired. `leader_id` is the current leader, or 0.

@@ -11,6 +11,12 @@ pub const ELECTION_TICKS: usize = 12;
 /// clocks drift.
 pub const LEASE_MS: u64 = (ELECTION_TICKS as u64 - 3) * TICK_MS;
 
+/// The lease if clock rates may be off by `drift` percent. It is [`LEASE_MS`] up to 10, and 0 at 100.
+#[cfg(any(feature = "shell", test))]
+pub(crate) fn lease_ms(drift: u64) -> u64 {
+    LEASE_MS.min((ELECTION_TICKS as u64 - 1) * TICK_MS * (100 - drift) / (100 + drift))
+}
+
 /// The applied entries that stay in the log, so that a briefly absent member needs no snapshot.
 pub(super) const KEPT_ENTRIES: u64 = 4096;
 /// Above this size, the older half of the log is compacted, however few entries it has.

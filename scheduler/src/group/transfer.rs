@@ -22,6 +22,8 @@ pub(crate) enum Obstacle {
     Learner(u64),
     #[error("scheduler {0} cannot read its data, so it cannot lead: see `tinykv-ctl health`")]
     Corrupted(u64),
+    #[error("scheduler {0} cannot lead, because its disk is slow, hung or full: see `tinykv-ctl health`")]
+    Disk(u64),
     #[error("scheduler {0} does not respond to the leader: start it, or choose another one")]
     Unresponsive(u64),
     #[error("scheduler {0} is still catching up with the leader: try again later")]
@@ -43,6 +45,9 @@ impl<E: Engine> Member<E> {
         }
         if self.corrupted_followers.contains(&to) {
             return Err(Obstacle::Corrupted(to));
+        }
+        if self.peers.get(to).disk_fault() > self.status().disk_fault() {
+            return Err(Obstacle::Disk(to));
         }
         if !self.reach.has_report(to) {
             return Err(Obstacle::Unresponsive(to));

@@ -2,8 +2,6 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// Time as timestamps and expiry need it. It may jump in either direction.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970.
@@ -11,6 +9,8 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Milliseconds since any fixed moment, on a clock that never jumps. Without one, the scheduler follows
     /// [`now_ms`](Self::now_ms) whatever the other members' clocks show.
+    ///
+    /// It also measures the leader's lease, so it must keep counting while the machine is suspended.
     fn monotonic_ms(&self) -> Option<u64> {
         None
     }
@@ -27,12 +27,6 @@ impl Clock for SystemClock {
     }
 
     fn monotonic_ms(&self) -> Option<u64> {
-        // It must keep counting while the machine is suspended, as the stores' does.
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        const ID: ClockId = ClockId::Boottime;
-        #[cfg(not(any(target_os = "linux", target_os = "android")))]
-        const ID: ClockId = ClockId::Monotonic;
-        let now = clock_gettime(ID);
-        Some(now.tv_sec as u64 * 1_000 + now.tv_nsec as u64 / 1_000_000)
+        Some(program::lease_clock().as_millis() as u64)
     }
 }

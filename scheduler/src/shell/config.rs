@@ -1,5 +1,6 @@
 //! Configuration: defaults, then a TOML file, then flags. Unknown fields are refused, values checked before anything is opened.
 
+mod clock_drift;
 pub(super) mod seconds;
 mod settings;
 
@@ -10,6 +11,7 @@ use clap::Parser;
 use security::{CertificateFlags, Settings as SecuritySettings};
 use serde::{Deserialize, Serialize};
 
+pub use self::clock_drift::ClockDrift;
 pub use self::settings::Settings;
 use super::error::{Error, Result};
 use super::schedule_config::ScheduleConfig;

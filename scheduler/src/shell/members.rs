@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::error::{Error, Result};
 use super::node::Node;
 use super::transport::check_sender;
+use crate::group::engine::{not_leading, undetermined};
 use crate::group::transfer::Obstacle;
 use crate::group::{Identity, Member, Progress, Refused, TICK_MS};
 
@@ -59,14 +60,16 @@ impl<E: Engine> MemberService<E> {
         ask: impl Fn(&mut Member<E>) -> std::result::Result<Progress, Refused>,
     ) -> std::result::Result<(), Status> {
         let deadline = Instant::now() + PATIENCE;
-        let mut view = self.0.replica.view();
+        let (mut view, mut is_proposed) = (self.0.replica.view(), false);
         loop {
             let asked = self.0.replica.drive(|member, _| ask(member));
             // To ask is a change, too. One that comes in between is made up for by the next tick.
             view.mark_unchanged();
+            is_proposed |= asked == Ok(Progress::Pending);
             let refused = match asked {
                 Ok(Progress::Done) => return Ok(()),
                 Ok(Progress::Pending) => None,
+                Err(Refused::NotLeading) if is_proposed => return Err(self.0.broken(&undetermined(&not_leading()))),
                 Err(Refused::NotLeading) => return Err(Status::unavailable(Refused::NotLeading.to_string())),
                 // Who runs is not known at every moment.
                 Err(refused @ Refused::Needed(_)) => Some(refused),

@@ -1,12 +1,13 @@
 //! The process around the state machine: gRPC and HTTP, configuration, logging and the data directory.
 //!
-//! Threads: tokio's, and one that ticks the Raft group. The state machine, the timestamp oracle and the group member
-//! have a mutex each. They are locked in this order, and never held across an await. The first two are held until a
-//! change is committed.
+//! Threads: tokio's, one that ticks the group, and one that writes its log. The state machine, the timestamp oracle
+//! and the group member have a mutex each. They are locked in this order, and never held across an await. The member's
+//! is not held during a write; `access.rs` says when the others are.
 
 // Only the shell may use clocks, sleeps and randomly ordered maps: the simulator replays the rest of the crate.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod access;
 pub mod clock;
 pub mod config;
 #[cfg(feature = "rocksdb")]
@@ -31,6 +32,7 @@ mod schedule_config;
 mod server;
 mod streams;
 mod transport;
+mod tso_window;
 
 pub use error::{Error, Result};
 #[cfg(feature = "rocksdb")]

@@ -3,21 +3,23 @@
 //! State machine and oracle stand behind a mutex each, so that timestamps do not wait for other state. Both are loaded when the first client of a session
 //! asks, and are of no use after it: see [`crate::group`].
 
-use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, TryLockError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use parking_lot::MappedMutexGuard;
 use proto::pdpb;
-use slog::{Logger, error, info, warn};
+use slog::{Logger, error, warn};
 use storage::Engine;
 use tokio::sync::watch;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
+use super::access::{Loaded, QUEUE_TIMEOUT, SharedCluster};
 use super::clock::Clock;
 use super::ext::clocks::ClusterTime;
 use super::ext::etcd::EtcdState;
 use super::http::{Counters, History};
-use super::replica::{Replica, blocking};
+use super::replica::Replica;
 use super::reply::Reply;
 use super::streams::HeartbeatStreams;
 use crate::group::{ELECTION_TICKS, Member, Replicated, TICK_MS};
@@ -58,32 +60,12 @@ impl Identity {
 pub(crate) type Cluster<E> = state::Cluster<Replicated<E>>;
 type TimestampOracle<E> = state::TimestampOracle<Replicated<E>>;
 
-/// What was loaded in a session, and its number.
-pub(crate) type Loaded<T> = Mutex<Option<(u64, T)>>;
-
-/// A part of the state, which nobody else works on meanwhile.
-pub(crate) struct Taken<'a, T>(MutexGuard<'a, Option<(u64, T)>>);
-
-impl<T> Deref for Taken<'_, T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0.as_ref().expect("invariant: the state is loaded while its guard exists").1
-    }
-}
-
-impl<T> DerefMut for Taken<'_, T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.0.as_mut().expect("invariant: the state is loaded while its guard exists").1
-    }
-}
-
 /// See the module's documentation.
 pub(crate) struct Node<E: Engine> {
     /// This scheduler, as clients get it.
     pub(crate) own: pdpb::Member,
     pub(crate) cluster_id: u64,
-    options: Options,
+    pub(super) options: Options,
     pub(super) location_labels: state::LocationLabels,
     pub(crate) replica: Arc<Replica<E>>,
     pub(crate) logger: Logger,
@@ -93,8 +75,10 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) counters: Counters,
     pub(crate) history: History,
-    cluster: Loaded<Cluster<E>>,
-    oracle: Loaded<TimestampOracle<E>>,
+    pub(super) cluster: SharedCluster<E>,
+    pub(super) oracle: Loaded<TimestampOracle<E>>,
+    /// The last session in which enough stores were found to have reported.
+    reported_session: AtomicU64,
     /// The small etcd, which nothing else waits for.
     pub(crate) etcd: EtcdState<E>,
     /// People have heard that the clock is wrong, or was.
@@ -117,63 +101,31 @@ impl<E: Engine> Node<E> {
             cluster_id,
             options: Options { new_cluster_id: None, ..options },
             location_labels: state::LocationLabels::default(),
+            cluster: SharedCluster::new(replica.clone()),
             replica,
             logger,
             stop,
             heartbeat_streams: HeartbeatStreams::default(),
             counters: Counters::new(),
             history: History::default(),
-            cluster: Mutex::default(),
-            oracle: Mutex::default(),
+            oracle: Loaded::default(),
+            reported_session: AtomicU64::new(0),
             etcd: EtcdState::default(),
             is_clock_doubted: Once::new(),
         }
     }
 
-    /// Carries something out on the state machine.
-    ///
-    /// # Errors
-    /// Those of the call; [`Error::Storage`] with a region error if this scheduler does not lead.
-    pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
-        call(&mut *self.lock_cluster()?)
+    fn lock_oracle(&self) -> Result<MappedMutexGuard<'_, TimestampOracle<E>>> {
+        self.in_session(&self.oracle, QUEUE_TIMEOUT, |engine| {
+            let mut oracle = TimestampOracle::load(engine)?;
+            oracle.set_sync_time(self.sync_ms());
+            Ok(oracle)
+        })
     }
 
-    /// Separate from [`with_cluster`](Self::with_cluster), which is compiled once for each caller.
-    fn lock_cluster(&self) -> Result<Taken<'_, Cluster<E>>> {
-        let load = |engine| {
-            let mut cluster = Cluster::open(engine, self.options)?;
-            cluster.set_location_labels(self.location_labels.clone());
-            if self.replica.with_member(|member| member.is_state_current()) {
-                cluster.mark_state_current();
-            }
-            info!(self.logger, "state loaded";
-                "stores" => cluster.stores().iter().count(), "regions" => cluster.regions().len());
-            Ok(cluster)
-        };
-        self.in_session(&self.cluster, load)
-    }
-
-    /// Takes a part of the state, which is loaded if the session is a new one.
-    pub(crate) fn in_session<'a, T>(
-        &self,
-        loaded: &'a Loaded<T>,
-        load: impl FnOnce(Replicated<E>) -> Result<T>,
-    ) -> Result<Taken<'a, T>> {
-        let mut loaded = lock(loaded);
-        // Behind the lock: who has waited for it may find another session.
-        let session = self.replica.session()?;
-        if loaded.as_ref().is_none_or(|(of, _)| *of != session) {
-            // Not both in memory at a time.
-            *loaded = None;
-            let engine = Replicated::new(self.replica.engine.clone(), session, self.replica.clone());
-            let state = load(engine).inspect_err(|error| {
-                if let Error::Storage(cause) = error {
-                    self.replica.report_error(cause);
-                }
-            })?;
-            *loaded = Some((session, state));
-        }
-        Ok(Taken(loaded))
+    /// How long the group's syncs have recently taken.
+    pub(super) fn sync_ms(&self) -> u64 {
+        u64::from(self.replica.with_member(|member| member.sync_ticks())) * TICK_MS
     }
 
     /// The cluster time, in milliseconds since the Unix epoch.
@@ -182,7 +134,7 @@ impl<E: Engine> Node<E> {
     }
 
     pub(crate) fn timestamp(&self, count: u32) -> Result<pdpb::Timestamp> {
-        let mut oracle = self.in_session(&self.oracle, TimestampOracle::load)?;
+        let mut oracle = self.lock_oracle()?;
         // Read behind the lock, so that times come in order.
         let now_ms = self.time.earliest_ms();
         let timestamp = oracle.generate(count, now_ms)?;
@@ -203,10 +155,14 @@ impl<E: Engine> Node<E> {
     /// [`Error::StoresNotHeard`] if they have not; those of [`with_cluster`](Self::with_cluster).
     pub(crate) fn check_store_reports(&self) -> Result<()> {
         if self.time.uptime_ms() < REPORT_WAIT_MS {
-            self.with_cluster(|cluster| cluster.check_stores_reported())?;
+            let session = self.replica.session()?;
+            if self.reported_session.load(Ordering::Relaxed) != session {
+                self.look_up(|cluster| cluster.check_stores_reported())?;
+                self.reported_session.store(session, Ordering::Relaxed);
+            }
         }
         if self.session_awaiting_clocks()?.is_some() {
-            self.with_cluster(|cluster| self.check_clock_reports(cluster))?;
+            self.look_up(|cluster| self.check_clock_reports(cluster))?;
         }
         Ok(())
     }
@@ -233,7 +189,7 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// As [`state::TimestampOracle::note`].
     pub(crate) fn note_timestamp(&self, taken: u64) -> Result<()> {
-        self.in_session(&self.oracle, TimestampOracle::load)?.note(taken, self.now_ms())
+        self.lock_oracle()?.note(taken, self.now_ms())
     }
 
     /// A safe point never goes back, and transactions that began before it are ended. One from the future would end all of them, for ever.
@@ -262,13 +218,14 @@ impl<E: Engine> Node<E> {
         let mut members = (*view.members).clone();
         // Others may not have heard yet where this one is now.
         members.insert(self.own.member_id, self.own.clone());
-        // One that cannot reach the others may lead no more without knowing it.
-        let leads = view.leader_id != self.own.member_id || self.replica.session().is_ok();
+        // One that cannot reach the others may lead no more without knowing it. One that cannot write is still named,
+        // so that clients learn the cause from it.
+        let leads = view.leader_id != self.own.member_id || view.failure.is_some() || self.replica.session().is_ok();
         let leader = members.get(&view.leader_id).filter(|_| leads).cloned();
         (members.into_values().collect(), leader)
     }
 
-    /// Is a scheduler there, as far as this one can tell? One that does not lead hears of the leader alone.
+    /// Is a scheduler there, as far as this one can tell?
     pub(crate) fn hears(&self, member_id: u64) -> bool {
         member_id == self.own.member_id || self.replica.hears(member_id)
     }
@@ -299,7 +256,32 @@ impl<E: Engine> Node<E> {
         call: impl FnOnce(&mut Cluster<E>) -> Result<R>,
     ) -> std::result::Result<Response<R>, Status> {
         self.check_cluster(header)?;
-        let (mut reply, header) = match self.with_cluster(call) {
+        self.reply(self.with_cluster(call))
+    }
+
+    /// [`Node::answer`] through [`Node::with_deferred_commit`].
+    pub(crate) fn answer_deferred<R: Reply>(
+        &self,
+        header: Option<&pdpb::RequestHeader>,
+        call: impl FnOnce(&mut Cluster<E>) -> Result<R>,
+    ) -> std::result::Result<Response<R>, Status> {
+        self.check_cluster(header)?;
+        self.reply(self.with_deferred_commit(call))
+    }
+
+    /// [`Node::answer`] through [`Node::look_up`].
+    pub(crate) fn answer_lookup<R: Reply>(
+        &self,
+        header: Option<&pdpb::RequestHeader>,
+        call: impl FnOnce(&mut Cluster<E>) -> Result<R>,
+    ) -> std::result::Result<Response<R>, Status> {
+        self.check_cluster(header)?;
+        self.reply(self.look_up(call))
+    }
+
+    /// The response for the result of a call.
+    pub(crate) fn reply<R: Reply>(&self, result: Result<R>) -> std::result::Result<Response<R>, Status> {
+        let (mut reply, header) = match result {
             Ok(reply) => (reply, self.header(None)),
             Err(error) => (R::default(), self.refuse(&error)?),
         };
@@ -334,15 +316,11 @@ impl<E: Engine> Node<E> {
         }
         error!(self.logger, "storage failed"; "error" => %cause);
         self.replica.report_error(cause);
-        Status::internal(format!("the scheduler's storage failed: {cause}"))
-    }
-}
-
-/// State changes after it is in the log, so a panic elsewhere leaves it usable. The holder may wait for other schedulers.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    match mutex.try_lock() {
-        Ok(guard) => guard,
-        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        Err(TryLockError::WouldBlock) => blocking(|| mutex.lock().unwrap_or_else(PoisonError::into_inner)),
+        // Another member takes over from a full one, so the client should retry.
+        let is_full = matches!(cause, storage::Error::DiskFull { .. });
+        Status::new(
+            if is_full { Code::Unavailable } else { Code::Internal },
+            format!("the scheduler's storage failed: {cause}"),
+        )
     }
 }

@@ -79,7 +79,7 @@ impl<E: Engine> Pd for PdService<E> {
         request: Request<SetExternalTimestampRequest>,
     ) -> Answer<SetExternalTimestampResponse> {
         let SetExternalTimestampRequest { header, timestamp } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_deferred(header.as_ref(), |cluster| {
             self.0.check_clock_reports(cluster)?;
             let now = self.0.timestamp(1)?;
             let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
@@ -102,14 +102,14 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn is_bootstrapped(&self, request: Request<IsBootstrappedRequest>) -> Answer<IsBootstrappedResponse> {
-        self.0.answer(request.get_ref().header.as_ref(), |cluster| {
+        self.0.answer_lookup(request.get_ref().header.as_ref(), |cluster| {
             Ok(IsBootstrappedResponse { bootstrapped: cluster.is_bootstrapped(), ..Default::default() })
         })
     }
 
     async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Answer<AllocIdResponse> {
         let AllocIdRequest { header, count } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_deferred(header.as_ref(), |cluster| {
             let id = cluster.alloc_ids(count)?;
             Ok(AllocIdResponse { id, count: count.max(1), ..Default::default() })
         })
@@ -117,7 +117,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn get_store(&self, request: Request<GetStoreRequest>) -> Answer<GetStoreResponse> {
         let GetStoreRequest { header, store_id } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_lookup(header.as_ref(), |cluster| {
             let store = cluster.stores().get(store_id)?;
             Ok(GetStoreResponse { store: Some(store.to_wire()), stats: store.stats.clone(), ..Default::default() })
         })
@@ -140,7 +140,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn get_all_stores(&self, request: Request<GetAllStoresRequest>) -> Answer<GetAllStoresResponse> {
         let GetAllStoresRequest { header, exclude_tombstone_stores } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_lookup(header.as_ref(), |cluster| {
             let stores = cluster.stores().iter().filter(|store| !exclude_tombstone_stores || !store.is_tombstone());
             Ok(GetAllStoresResponse { stores: stores.map(|store| store.to_wire()).collect(), ..Default::default() })
         })
@@ -149,10 +149,14 @@ impl<E: Engine> Pd for PdService<E> {
     async fn store_heartbeat(&self, request: Request<StoreHeartbeatRequest>) -> Answer<StoreHeartbeatResponse> {
         let StoreHeartbeatRequest { header, stats } = request.into_inner();
         let now_ms = self.0.now_ms();
+        self.0.check_cluster(header.as_ref())?;
+        // Not under the state's mutex, because the oracle may be waiting for a commit.
+        if let Some(Err(error)) = stats.as_ref().map(|stats| self.0.note_timestamp(stats.newest_timestamp)) {
+            return self.0.reply(Err(error));
+        }
         self.0.answer(header.as_ref(), |cluster| {
             let stats = stats.ok_or_else(|| missing("stats"))?;
             let store_id = stats.store_id;
-            self.0.note_timestamp(stats.newest_timestamp)?;
             let load = Load::of(&stats, now_ms);
             let state = cluster.store_heartbeat(stats, now_ms)?;
             self.0.on_store_report(cluster);
@@ -200,7 +204,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Answer<ScanRegionsResponse> {
         let ScanRegionsRequest { header, start_key, limit, end_key } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_lookup(header.as_ref(), |cluster| {
             cluster.require_bootstrapped()?;
             check_range(&start_key, &end_key)?;
             let found = cluster.regions().scan(&start_key, &end_key).take(limit_of(limit));
@@ -217,7 +221,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn batch_scan_regions(&self, request: Request<BatchScanRegionsRequest>) -> Answer<BatchScanRegionsResponse> {
         let request = request.into_inner();
-        self.0.answer(request.header.as_ref(), |cluster| {
+        self.0.answer_lookup(request.header.as_ref(), |cluster| {
             cluster.require_bootstrapped()?;
             let regions = scan_ranges(cluster.regions(), &request)?;
             Ok(BatchScanRegionsResponse { regions, ..Default::default() })
@@ -226,7 +230,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn ask_batch_split(&self, request: Request<AskBatchSplitRequest>) -> Answer<AskBatchSplitResponse> {
         let AskBatchSplitRequest { header, region, split_count, .. } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_deferred(header.as_ref(), |cluster| {
             let ids = cluster.ask_split(&region.ok_or_else(|| missing("region"))?, split_count)?;
             Ok(AskBatchSplitResponse { ids, ..Default::default() })
         })
@@ -418,7 +422,7 @@ impl<E: Engine> PdService<E> {
         header: Option<RequestHeader>,
         find: impl FnOnce(&RegionTree) -> Option<&RegionInfo>,
     ) -> Answer<GetRegionResponse> {
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_lookup(header.as_ref(), |cluster| {
             cluster.require_bootstrapped()?;
             let region = find(cluster.regions()).map(RegionInfo::to_wire).unwrap_or_default();
             Ok(GetRegionResponse {

@@ -13,9 +13,9 @@ use super::clock::SystemClock;
 use super::config::{Config, Settings};
 use super::data_dir::DataDir;
 use super::replica::CORRUPTION_REMEDY;
-use super::server::serve_with;
+use super::server::{ExtraOptions, serve_with};
 use super::{Error, Identity, Result, ServeOptions, bind};
-use crate::state::{LocationLabels, Options};
+use crate::state::Options;
 
 #[cfg(not(without_compat))]
 #[allow(deprecated)]
@@ -27,7 +27,7 @@ pub use crate::compat::shell::run;
 /// # Errors
 /// A busy port, an unusable data directory, or the failure that ended the service.
 pub fn run_with(settings: Settings) -> Result<()> {
-    let Settings { config, log_format, location_labels } = settings;
+    let Settings { config, log_format, location_labels, max_clock_drift } = settings;
     logging::block_sighup();
     listener::raise_file_limit()?;
     let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;
@@ -35,7 +35,7 @@ pub fn run_with(settings: Settings) -> Result<()> {
     let logger = log.logger();
     // The runtime is dropped before the log, so that what its tasks log last is written too.
     let runtime = Runtime::new()?;
-    let result = runtime.block_on(start(config, location_labels, logger.clone()));
+    let result = runtime.block_on(start(config, ExtraOptions { location_labels, max_clock_drift }, logger.clone()));
     drop(runtime);
     match &result {
         Ok(()) => info!(logger, "stopped"),
@@ -44,7 +44,7 @@ pub fn run_with(settings: Settings) -> Result<()> {
     result
 }
 
-async fn start(config: Config, location_labels: LocationLabels, logger: Logger) -> Result<()> {
+async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     info!(logger, "starting"; "version" => program::version());
@@ -77,7 +77,7 @@ async fn start(config: Config, location_labels: LocationLabels, logger: Logger) 
     };
     let engine = data_dir.engine.clone();
     let ready = |cluster_id| data_dir.confirm(cluster_id);
-    serve_with(engine, options, location_labels, listener, logger, ready, shutdown).await.map_err(|error| match error {
+    serve_with(engine, options, extra, listener, logger, ready, shutdown).await.map_err(|error| match error {
         Error::State(error @ crate::state::Error::ForeignData { .. }) => {
             Error::DataDir { path, reason: error.to_string() }
         }

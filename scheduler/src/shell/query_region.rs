@@ -22,7 +22,7 @@ pub(super) fn on_query<E: Engine>(
     request: QueryRegionRequest,
     _: &mpsc::Sender<std::result::Result<QueryRegionResponse, Status>>,
 ) -> std::result::Result<QueryRegionResponse, Status> {
-    let response = node.answer(request.header.as_ref(), |cluster| {
+    let response = node.answer_lookup(request.header.as_ref(), |cluster| {
         cluster.require_bootstrapped()?;
         look_up(cluster.regions(), &request)
     });

@@ -1,11 +1,11 @@
-//! This scheduler's member of the group, behind one mutex. Whoever brings it something also does what follows from it, the writes to disk
-//! included; so with a single scheduler a change costs one sync and no other thread. A thread of its own rings the clock.
+//! This scheduler's member of the group, behind one mutex. One thread ticks it, and another performs its writes without
+//! holding the mutex.
 //!
 //! A write waits for the others on the thread that wants it. Their answers come in through the same runtime, so every wait here first gives the
 //! thread's place to other tasks ([`blocking`]).
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -17,13 +17,14 @@ use storage::{Durability, Engine, WriteBatch};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
+use super::clock::Clock;
 use super::transport::{Reports, Transport};
-use crate::group::{Member, Proposer, TICK_MS, View, not_leading};
+use crate::group::engine::undetermined;
+use crate::group::{Member, Position, Proposer, TICK_MS, View, not_leading};
 
-/// A member that leads may need a moment to make sure of it, after an election or when the machine was busy. Clients wait for that.
-const PATIENCE: Duration = Duration::from_secs(1);
 /// Members that are there exchange messages with every tick.
 const SILENCE: Duration = Duration::from_secs(2);
+const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// What to do about a corrupted database.
 pub(super) const CORRUPTION_REMEDY: &str = "Stop this scheduler and move its data directory aside. If a majority of \
@@ -35,6 +36,9 @@ pub(crate) struct Replica<E: Engine> {
     member: Mutex<Member<E>>,
     /// Rung whenever the member has done something.
     changed: Condvar,
+    /// Wakes the thread that writes.
+    has_write: Condvar,
+    is_stopping: AtomicBool,
     view: watch::Sender<View>,
     /// When each of the others was last heard.
     heard: Mutex<BTreeMap<u64, Instant>>,
@@ -43,23 +47,33 @@ pub(crate) struct Replica<E: Engine> {
     /// The first error after which the process must exit.
     fatal: watch::Sender<Option<storage::Error>>,
     pub(super) transport: Transport,
+    clock: Arc<dyn Clock>,
     begin: Instant,
     logger: Logger,
 }
 
 impl<E: Engine> Replica<E> {
-    pub(crate) fn new(engine: E, member: Member<E>, transport: Transport, logger: Logger) -> Arc<Self> {
+    pub(crate) fn new(
+        engine: E,
+        member: Member<E>,
+        transport: Transport,
+        clock: Arc<dyn Clock>,
+        logger: Logger,
+    ) -> Arc<Self> {
         let (view, _) = watch::channel(member.view());
         let begin = Instant::now();
         let replica = Arc::new(Self {
             engine,
             member: Mutex::new(member),
             changed: Condvar::new(),
+            has_write: Condvar::new(),
+            is_stopping: AtomicBool::new(false),
             view,
             heard: Mutex::default(),
             corruption: OnceLock::new(),
             fatal: watch::Sender::new(None),
             transport,
+            clock,
             begin,
             logger,
         });
@@ -67,7 +81,7 @@ impl<E: Engine> Replica<E> {
         replica.transport.report_to(Arc::downgrade(&reports));
         // Only changes are told from here on.
         replica.transport.know(replica.view.borrow().members.values());
-        replica.drive(|_, _| ());
+        replica.flush();
         replica
     }
 
@@ -83,13 +97,19 @@ impl<E: Engine> Replica<E> {
 
     /// Tells the member something, with the time, and does what follows.
     pub(crate) fn drive<R>(&self, tell: impl FnOnce(&mut Member<E>, u64) -> R) -> R {
-        let now_ms = self.now_ms();
         let mut member = self.lock();
-        let result = tell(&mut member, now_ms);
-        if let Err(error @ storage::Error::DiskFull { .. }) = self.work(&mut member) {
-            error!(self.logger, "disk write failed, will retry"; "error" => %error);
-        }
+        let result = tell(&mut member, self.lease_clock_ms());
+        self.advance(&mut member);
         result
+    }
+
+    /// Performs the queued writes on this thread, before the [`Threads`] start or after they have stopped.
+    pub(crate) fn flush(&self) {
+        self.drive(|member, now_ms| {
+            if self.check_not_failed().is_ok() {
+                self.check_write(member.work(now_ms, |message| self.transport.send(message)));
+            }
+        });
     }
 
     /// Reacts to a failed access to the state. A restart may cure an I/O error, but not corruption.
@@ -127,12 +147,17 @@ impl<E: Engine> Replica<E> {
         call(&mut self.lock())
     }
 
-    /// Time that never jumps.
+    /// The time for the leader's lease, which must not last too long.
+    fn lease_clock_ms(&self) -> u64 {
+        self.clock.monotonic_ms().unwrap_or_else(|| program::lease_clock().as_millis() as u64)
+    }
+
+    /// The time for etcd clients' leases, which must not end early. It stops during a suspend, as their clocks may.
     pub(crate) fn now_ms(&self) -> u64 {
         self.begin.elapsed().as_millis() as u64
     }
 
-    /// Held across writes to disk, and never across a wait for others.
+    /// Never held across a write to disk or a wait for others.
     fn lock(&self) -> MutexGuard<'_, Member<E>> {
         self.member.lock().unwrap_or_else(|poisoned| {
             // Raft panics if it cannot read a committed entry, and its state is then undefined.
@@ -142,13 +167,26 @@ impl<E: Engine> Replica<E> {
         })
     }
 
-    fn work(&self, member: &mut Member<E>) -> storage::Result<()> {
-        self.check_not_failed()?;
-        let worked = member.work(self.now_ms(), |message| self.transport.send(message));
-        match &worked {
-            Ok(()) | Err(storage::Error::DiskFull { .. }) => {}
+    /// Reacts to the result of a write, and returns whether it succeeded. The caller holds the mutex.
+    fn check_write(&self, result: storage::Result<()>) -> bool {
+        match &result {
+            Ok(()) => {}
+            Err(error @ storage::Error::DiskFull { .. }) => {
+                error!(self.logger, "disk write failed, will retry"; "error" => %error);
+            }
             // After a failed sync, only reopening the engine reveals what is on disk.
             Err(error) => self.fail(error),
+        }
+        result.is_ok()
+    }
+
+    fn advance(&self, member: &mut Member<E>) {
+        if self.check_not_failed().is_err() {
+            return;
+        }
+        member.advance(self.lease_clock_ms(), &mut |message| self.transport.send(message));
+        if member.has_write() {
+            self.has_write.notify_one();
         }
         if let (Some(error), None) = (member.corruption(), self.corruption()) {
             error!(self.logger, "cannot read its state, and will not lead";
@@ -161,79 +199,123 @@ impl<E: Engine> Replica<E> {
         }
         self.view.send_replace(view);
         self.changed.notify_all();
-        worked
     }
 
-    /// The session in which this member answers clients.
+    /// The session in which this member may serve a request that has already arrived. Without a lease, it waits for a
+    /// quorum's confirmation.
     ///
     /// # Errors
     /// It does not lead, or cannot write.
     pub(crate) fn session(&self) -> storage::Result<u64> {
-        let answering = |view: &View| view.answering_at(self.now_ms());
-        if let Some(answer) = answering(&self.view.borrow()) {
-            return answer;
+        let leased = || self.view.borrow().answering_at(self.lease_clock_ms());
+        if let Some(result) = leased() {
+            return result;
         }
+        let (round, timeout_ms) =
+            self.drive(|member, now_ms| (member.ask_for_lease(now_ms), member.confirmation_timeout_ms()));
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+        self.wait_for(|member| {
+            let result = leased().or_else(|| member.confirmed_session(round).map(Ok));
+            result.or_else(|| (Instant::now() >= deadline).then(|| Err(not_leading())))
+        })
+    }
+
+    /// The session, whether or not it has a lease.
+    pub(crate) fn current_session(&self) -> Option<u64> {
+        self.view.borrow().session.map(|(session, _)| session)
+    }
+
+    /// Appends changes to the log, and begins to replicate them.
+    pub(crate) fn propose(&self, session: u64, changes: WriteBatch) -> storage::Result<Position> {
+        self.drive(|member, _| member.propose(session, changes))
+    }
+
+    /// Waits until a proposal of `session` is applied. The member bounds the wait.
+    ///
+    /// # Errors
+    /// The outcome is unknown. The session is over then.
+    pub(crate) fn await_applied(&self, session: u64, position: Position) -> storage::Result<()> {
+        let outcome = self.wait_for(|member| {
+            if member.outcome(position)? {
+                return Some(Ok(()));
+            }
+            if self.current_session() == Some(session) {
+                member.end_session();
+                self.advance(member);
+            }
+            Some(Err(member.write_failure().unwrap_or_else(not_leading)))
+        });
+        outcome.map_err(|cause| undetermined(&cause))
+    }
+
+    /// Calls `poll` after every change and every tick, until it has a result or the member stops.
+    fn wait_for<T>(&self, poll: impl Fn(&mut Member<E>) -> Option<storage::Result<T>>) -> storage::Result<T> {
         blocking(|| {
-            let deadline = Instant::now() + PATIENCE;
             let mut member = self.lock();
             loop {
-                if let Some(answer) = answering(&member.view()) {
-                    return answer;
+                if let Some(result) = poll(&mut member) {
+                    return result;
                 }
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
+                self.check_not_failed()?;
+                if self.is_stopping() {
                     return Err(not_leading());
                 }
-                member = self.changed.wait_timeout(member, left).unwrap_or_else(PoisonError::into_inner).0;
+                member = self.changed.wait(member).unwrap_or_else(PoisonError::into_inner);
             }
         })
     }
 
-    /// Rings the clock until what is returned is dropped.
-    pub(crate) fn start_clock(self: &Arc<Self>) -> std::io::Result<Ticker> {
-        let (stop, stopped) = mpsc::channel::<()>();
-        let replica = self.clone();
-        let thread = std::thread::Builder::new().name("raft-tick".into()).spawn(move || {
+    fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Starts to tick and to write, until the result is dropped.
+    pub(crate) fn start(self: &Arc<Self>) -> std::io::Result<Threads<E>> {
+        let mut threads = Threads { replica: self.clone(), handles: Vec::new() };
+        for (name, run) in [("raft-tick", Self::keep_ticking as fn(&Self)), ("raft-write", Self::keep_writing)] {
+            let replica = self.clone();
+            threads.handles.push(std::thread::Builder::new().name(name.into()).spawn(move || run(&replica))?);
+        }
+        Ok(threads)
+    }
+
+    fn keep_ticking(&self) {
+        while !self.is_stopping() {
             // A tick that is late is not made up for: leases depend on that.
-            while stopped.recv_timeout(Duration::from_millis(TICK_MS)) == Err(RecvTimeoutError::Timeout) {
-                replica.drive(Member::tick);
+            std::thread::sleep(TICK);
+            self.drive(Member::tick);
+        }
+    }
+
+    fn keep_writing(&self) {
+        while let Some((batch, durability)) = self.next_write() {
+            let result = self.engine.write(batch, durability);
+            let send = &mut |message| self.transport.send(message);
+            if !self.drive(|member, _| self.check_write(member.finish_write(result, send))) {
+                std::thread::sleep(TICK);
             }
-        })?;
-        Ok(Ticker { stop: Some(stop), thread: Some(thread) })
+        }
+    }
+
+    fn next_write(&self) -> Option<(WriteBatch, Durability)> {
+        let mut member = self.lock();
+        while !self.is_stopping() && self.check_not_failed().is_ok() {
+            if let Some(write) = member.begin_write() {
+                return Some(write);
+            }
+            member = self.has_write.wait(member).ok()?;
+        }
+        None
     }
 }
 
 impl<E: Engine> Proposer for Replica<E> {
     fn commit(&self, session: u64, changes: WriteBatch, durability: Durability) -> storage::Result<()> {
-        let mut member = self.lock();
-        let position = member.propose(session, changes)?;
         if durability == Durability::Buffered {
-            return Ok(()); // it leaves with the next write or tick
+            // It leaves with the next write or tick.
+            return self.lock().propose(session, changes).map(drop);
         }
-        self.work(&mut member)?;
-        let judge = |member: &mut Member<E>| {
-            member.outcome(position).map(|is_applied| match is_applied {
-                true => Ok(()),
-                false => {
-                    member.end_session();
-                    Err(not_leading())
-                }
-            })
-        };
-        if let Some(outcome) = judge(&mut member) {
-            return outcome;
-        }
-        drop(member);
-        blocking(|| {
-            let mut member = self.lock();
-            loop {
-                if let Some(outcome) = judge(&mut member) {
-                    return outcome;
-                }
-                self.check_not_failed()?;
-                member = self.changed.wait(member).unwrap_or_else(PoisonError::into_inner);
-            }
-        })
+        self.await_applied(session, self.propose(session, changes)?)
     }
 }
 
@@ -248,7 +330,7 @@ impl<E: Engine> Reports for Replica<E> {
 }
 
 impl<E: Engine> Replica<E> {
-    /// Has another member been heard a moment ago? Those that do not lead hear of the leader alone.
+    /// Has another member been heard a moment ago?
     pub(crate) fn hears(&self, member_id: u64) -> bool {
         let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         heard.get(&member_id).is_some_and(|last| last.elapsed() < SILENCE)
@@ -260,16 +342,19 @@ impl<E: Engine> Replica<E> {
     }
 }
 
-/// The thread of the clock.
-pub(crate) struct Ticker {
-    stop: Option<mpsc::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+/// The threads that tick and write.
+pub(crate) struct Threads<E: Engine> {
+    replica: Arc<Replica<E>>,
+    handles: Vec<JoinHandle<()>>,
 }
 
-impl Drop for Ticker {
+impl<E: Engine> Drop for Threads<E> {
     fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
+        // Under the mutex, so that no waiter misses the notifications.
+        self.replica.with_member(|_| self.replica.is_stopping.store(true, Ordering::Relaxed));
+        self.replica.has_write.notify_one();
+        self.replica.changed.notify_all();
+        for thread in self.handles.drain(..) {
             // Its panic was printed already.
             let _panicked = thread.join();
         }

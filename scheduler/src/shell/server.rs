@@ -41,6 +41,7 @@ use tonic_health::pb::health_server::HealthServer;
 
 use self::gate::{Gate, Started};
 use super::clock::Clock;
+use super::config::ClockDrift;
 use super::error::{Error, Result};
 use super::ext::clocks::{self, ClockService};
 use super::ext::etcd::{self, EtcdService, Links, ToLeader};
@@ -57,8 +58,10 @@ use super::members::{self, MemberService};
 use super::node::{Identity, Node};
 use super::operators::OperatorService;
 use super::pd::PdService;
-use super::replica::{CORRUPTION_REMEDY, Replica, Ticker};
+use super::replica::{CORRUPTION_REMEDY, Replica, Threads};
 use super::transport::Transport;
+use super::tso_window;
+use crate::group::status::DiskFault;
 use crate::group::{self, Member};
 use crate::state::{self, LocationLabels, Options};
 
@@ -98,6 +101,13 @@ pub struct ServeOptions {
     pub join: Vec<String>,
 }
 
+/// The settings that the released [`ServeOptions`] lack.
+#[derive(Default)]
+pub(super) struct ExtraOptions {
+    pub(super) location_labels: LocationLabels,
+    pub(super) max_clock_drift: ClockDrift,
+}
+
 /// Opens the port.
 ///
 /// # Errors
@@ -119,14 +129,14 @@ pub async fn serve<E: Engine>(
     ready: impl FnOnce(u64) -> Result<()>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<()> {
-    serve_with(engine, options, LocationLabels::default(), listener, logger, ready, shutdown).await
+    serve_with(engine, options, ExtraOptions::default(), listener, logger, ready, shutdown).await
 }
 
-/// [`serve`] with the setting that the released [`ServeOptions`] lack.
+/// [`serve`] with all settings.
 pub(super) async fn serve_with<E: Engine>(
     engine: E,
     options: ServeOptions,
-    location_labels: LocationLabels,
+    extra: ExtraOptions,
     listener: TcpListener,
     logger: Logger,
     ready: impl FnOnce(u64) -> Result<()>,
@@ -142,8 +152,8 @@ pub(super) async fn serve_with<E: Engine>(
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
     tokio::pin!(serving);
-    let (node, ticker) = tokio::select! {
-        opened = open(engine.clone(), &options, location_labels, stopped.clone(), &logger) => opened?,
+    let (node, threads) = tokio::select! {
+        opened = open(engine.clone(), &options, extra, stopped.clone(), &logger) => opened?,
         () = &mut serving => return Ok(()),
         // Whoever is to take it in may not answer for long.
         () = &mut shutdown => return Ok(()),
@@ -156,6 +166,7 @@ pub(super) async fn serve_with<E: Engine>(
     periodic.spawn(health::tick(node.clone()));
     periodic.spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
     periodic.spawn(etcd::end_leases(node.clone()));
+    periodic.spawn(tso_window::keep_renewing(node.clone()));
     let shutdown = async {
         shutdown.await;
         gate.set_stopping();
@@ -176,14 +187,14 @@ pub(super) async fn serve_with<E: Engine>(
         }
     }
     // A task that is blocked in a call would panic at its next timer if the runtime had shut down by then. A wait for a
-    // lost quorum ends only while the ticker runs.
+    // lost quorum ends only while the threads run.
     periodic.shutdown().await;
-    drop(ticker);
+    drop(threads);
     if let Some(result) = early_end {
         return result;
     }
     // What was written without waiting is still to be applied.
-    node.replica.drive(|_, _| ());
+    node.replica.flush();
     engine.sync().map_err(state::Error::from)?;
     Ok(())
 }
@@ -219,8 +230,13 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
 /// Why `/ready` fails. A member without a vote counts as ready, because it may have to wait for others to get one.
 fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
     let view = node.replica.view().borrow().clone();
+    let disk_fault = || node.replica.with_member(|member| member.status_of(node.own.member_id)).disk_fault();
     if let Some(error) = node.replica.corruption() {
         Some(format!("cannot read its state: {error}. {CORRUPTION_REMEDY}"))
+    } else if disk_fault() == Some(DiskFault::Hung) {
+        Some("disk is hung: a write to the data directory does not finish; check the device".to_owned())
+    } else if let Some(storage::Error::Region(timeout)) = &view.failure {
+        Some(timeout.message.clone())
     } else if let Some(failure) = view.failure {
         Some(format!("cannot write to the data directory: {failure}"))
     } else if !view.members.contains_key(&node.own.member_id) {
@@ -248,14 +264,14 @@ fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, links: &Arc<Links>
         .add_service(AuthServer::new(service()))
 }
 
-/// The member on this disk, or a new one, and what rings its clock.
+/// The member on this disk, or a new one, and its threads.
 async fn open<E: Engine>(
     engine: E,
     options: &ServeOptions,
-    location_labels: LocationLabels,
+    extra: ExtraOptions,
     stopped: watch::Receiver<bool>,
     logger: &Logger,
-) -> Result<(Arc<Node<E>>, Ticker)> {
+) -> Result<(Arc<Node<E>>, Threads<E>)> {
     let failed = |error: storage::Error| Error::State(error.into());
     let scheme = options.security.scheme();
     let own = |member_id| options.identity.to_wire(scheme, member_id);
@@ -274,12 +290,13 @@ async fn open<E: Engine>(
         }
     };
     let log = logger.new(o!("group" => "schedulers"));
-    let member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
+    let mut member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
+    member.set_max_clock_drift(extra.max_clock_drift.0);
     let address = options.identity.advertise_addr.clone();
     let transport = Transport::new(identity, address, options.security.clone(), Handle::current(), log.clone());
-    let replica = Replica::new(engine, member, transport, log);
+    let replica = Replica::new(engine, member, transport, options.clock.clone(), log);
     replica.know(&others);
-    let ticker = replica.start_clock()?;
+    let threads = replica.start()?;
     let mut node = Node::new(
         own(identity.member_id),
         identity.cluster_id,
@@ -289,8 +306,8 @@ async fn open<E: Engine>(
         stopped,
         logger.clone(),
     );
-    node.location_labels = location_labels;
-    Ok((Arc::new(node), ticker))
+    node.location_labels = extra.location_labels;
+    Ok((Arc::new(node), threads))
 }
 
 /// Waits for the end, and gives the leadership away before it, so that clients need not wait for an election.

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse, RequestHeader, TsoRequest, TsoResponse};
 use slog::debug;
 use storage::Engine;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::node::Node;
-use crate::group::not_leading;
+use crate::group::{View, not_leading};
 use crate::state::Error;
 
 /// Answers that gRPC has not taken yet; a client that does not read stops being served, and costs no more than these.
@@ -40,7 +40,7 @@ where
         loop {
             let request = tokio::select! {
                 // Who has nothing to ask would not notice, and the next leader needs to hear of its regions.
-                _ = view.wait_for(|view| !view.leads) => Err(node.broken(&not_leading())),
+                cause = out_of_service(&mut view) => Err(node.broken(&cause)),
                 _ = stop.wait_for(|stopped| *stopped) => Err(Status::unavailable("the scheduler is stopping")),
                 request = requests.message() => request,
             };
@@ -56,6 +56,12 @@ where
         }
     });
     ReceiverStream::new(outgoing)
+}
+
+/// Waits until this scheduler does not lead or cannot write, and returns which.
+async fn out_of_service(view: &mut watch::Receiver<View>) -> storage::Error {
+    let view = view.wait_for(|view| !view.leads || view.failure.is_some()).await.ok();
+    view.filter(|view| view.leads).and_then(|view| view.failure.clone()).unwrap_or_else(not_leading)
 }
 
 /// The streams over which stores report their regions, by store: what is ordered need not wait for the next report. A stream ends when its store

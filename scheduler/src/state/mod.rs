@@ -32,7 +32,7 @@ mod store_index;
 mod store_removal;
 mod stores;
 #[cfg(not(core_only))]
-mod tso;
+pub(crate) mod tso;
 
 pub use cluster::{Cluster, Options};
 pub use error::{Error, Result};

@@ -3,7 +3,7 @@
 //! Invariants: a timestamp is larger than every one handed out before, over all streams, restarts and jumps of the
 //! clock; its physical part is below the window end on disk; its logical part is below 2^18.
 //!
-//! The window is saved [`WINDOW_MS`] ahead, so there is one write every three seconds and none for a single request.
+//! The window is saved [`WINDOW_MS`] ahead, and a running scheduler renews it early, so that no request waits.
 //! After a restart the physical part starts at the saved end: nothing at or above it was ever handed out. A clock that
 //! went back therefore costs nothing but a physical part that is ahead of the clock for a while. (Percolator §3.2
 //! reserves ranges the same way.)
@@ -14,6 +14,10 @@
 //!
 //! The state may be an old backup, and the clock earlier than timestamps issued since. So each store takes a timestamp
 //! with every heartbeat, and reports it in the next.
+
+#[cfg(not(core_only))]
+#[cfg(any(feature = "shell", test))]
+pub(crate) mod renewal;
 
 use proto::pdpb::Timestamp;
 use storage::Engine;
@@ -47,6 +51,8 @@ pub struct TimestampOracle<E> {
     clock_ms: u64,
     /// Timestamps with a physical part below this one may be handed out without a write.
     saved_until: u64,
+    /// [`WINDOW_MS`], or more on slow disks.
+    window_ms: u64,
 }
 
 impl<E: Engine> TimestampOracle<E> {
@@ -54,7 +60,7 @@ impl<E: Engine> TimestampOracle<E> {
     pub fn load(engine: E) -> Result<Self> {
         let records = Records::new(engine);
         let saved_until = records.load_u64(TSO_WINDOW)?.unwrap_or(0);
-        Ok(Self { records, physical: saved_until, logical: 0, clock_ms: u64::MAX, saved_until })
+        Ok(Self { records, physical: saved_until, logical: 0, clock_ms: u64::MAX, saved_until, window_ms: WINDOW_MS })
     }
 
     /// The largest of `count` new timestamps that share their physical part: the caller owns `logical - count + 1 ..=
@@ -91,7 +97,7 @@ impl<E: Engine> TimestampOracle<E> {
             return Err(Error::ClockOutOfRange { now_ms });
         }
         if physical >= self.saved_until {
-            let saved_until = physical + WINDOW_MS;
+            let saved_until = physical + self.window_ms;
             self.records.commit_u64(TSO_WINDOW, saved_until)?;
             self.saved_until = saved_until;
         }
@@ -117,7 +123,7 @@ impl<E: Engine> TimestampOracle<E> {
                  tinykv-ctl scheduler recover"
             )));
         }
-        let next_ms = taken_ms + SKIP_MS;
+        let next_ms = (taken_ms + SKIP_MS).max(self.saved_until + 1);
         self.records.commit_u64(TSO_WINDOW, next_ms)?;
         (self.physical, self.logical, self.saved_until) = (next_ms, 0, next_ms);
         Ok(())

@@ -8,10 +8,11 @@ use rand::RngExt;
 use storage::MemEngine;
 
 use super::world::{Door, World, options};
-use crate::group::Replicated;
+use crate::group::{Position, Replicated, TICK_MS};
+use crate::state::tso::renewal::Renewal;
 use crate::state::{Cluster, Result, TimestampOracle};
 
-type State = (Cluster<Replicated<MemEngine>>, TimestampOracle<Replicated<MemEngine>>);
+type State = (Cluster<Replicated<MemEngine>>, TimestampOracle<Replicated<MemEngine>>, Option<(Position, Renewal)>);
 
 /// See the module's documentation.
 pub struct Clients {
@@ -40,15 +41,30 @@ impl Clients {
 
     /// Asks one scheduler for something, if it answers clients.
     pub fn ask(&mut self, node: u64) {
+        self.request(node, false);
+    }
+
+    /// Asks for a timestamp on a correct wall clock. Returns whether it got one.
+    pub fn ask_timestamp(&mut self, node: u64) -> bool {
+        let before = self.answers;
+        self.request(node, true);
+        self.answers > before
+    }
+
+    fn request(&mut self, node: u64, is_plain_timestamp: bool) {
         let (session, start, wish, wall_ms) = {
             let mut world = self.world.lock().unwrap();
             if world.is_stalled(node) {
                 return;
             }
-            let Some(session) = world.session(node) else { return };
+            let Some(session) = world.admit(node) else { return };
             // Wall clocks are set by people.
-            let wall_ms = 1_700_000_000_000 + world.now_ms + world.rng.random_range(0..10_000);
-            (session, world.nodes[&node].start, world.rng.random_range(0..10), wall_ms)
+            let (wish, error_ms) = if is_plain_timestamp {
+                (0, 0)
+            } else {
+                (world.rng.random_range(0..10), world.rng.random_range(0..10_000))
+            };
+            (session, world.nodes[&node].start, wish, 1_700_000_000_000 + world.now_ms + error_ms)
         };
         let current = self.loaded.remove(&node).filter(|(of, _)| *of == (start, session));
         let mut state = match current {
@@ -56,9 +72,10 @@ impl Clients {
             None => {
                 let door = Door { world: self.world.clone(), node, start };
                 let cluster = Cluster::open(door.engine(session), options(None)).expect("the state can be read");
-                (cluster, TimestampOracle::load(door.engine(session)).unwrap())
+                (cluster, TimestampOracle::load(door.engine(session)).unwrap(), None)
             }
         };
+        self.renew_window(node, session, &mut state, wall_ms);
         // Whoever gets an error knows nothing, and the state is loaded anew as soon as there is another session.
         if self.carry_out(&mut state, wish, wall_ms).is_ok() {
             self.answers += 1;
@@ -66,7 +83,20 @@ impl Clients {
         self.loaded.insert(node, ((start, session), state));
     }
 
-    fn carry_out(&mut self, (cluster, oracle): &mut State, wish: u32, wall_ms: u64) -> Result<()> {
+    /// One step of what the process does in the background.
+    fn renew_window(&self, node: u64, session: u64, (_, oracle, pending): &mut State, wall_ms: u64) {
+        self.world.lock().unwrap().drive(node, |member| {
+            oracle.set_sync_time(u64::from(member.sync_ticks()) * TICK_MS);
+            if let Some((_, renewal)) = pending.take_if(|(position, _)| member.outcome(*position) == Some(true)) {
+                oracle.finish_renewal(renewal);
+            }
+            if let Some(renewal) = oracle.due_renewal(wall_ms).filter(|_| pending.is_none()) {
+                *pending = member.propose(session, renewal.to_batch()).ok().map(|position| (position, renewal));
+            }
+        });
+    }
+
+    fn carry_out(&mut self, (cluster, oracle, _): &mut State, wish: u32, wall_ms: u64) -> Result<()> {
         match wish {
             0..4 => {
                 let count = 1 + wish * 100;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use rand::RngExt;
+use storage::engine::mem::MemFault;
 
 use super::clients::Clients;
 use super::world::World;
@@ -35,13 +36,38 @@ pub fn disturb(world: &mut World) {
     world.longest_delay_ms = [1, 20, 200][world.rng.random_range(0..3)];
 }
 
-pub fn heal(world: &mut World) {
-    world.cut_off.clear();
-    (world.loss, world.longest_delay_ms) = (0, 5);
+/// A time from none to five election timeouts, each order of magnitude about as likely as the others.
+fn any_duration(world: &mut World) -> u64 {
+    let longest = 3_000 >> world.rng.random_range(0..12);
+    world.rng.random_range(longest / 2..=longest)
 }
 
-fn run(seed: u64, size: u64) -> u64 {
-    let world = Arc::new(Mutex::new(World::with_members(seed, size)));
+/// Like [`disturb`], but also with suspends, and with disks and links of any speed.
+fn disturb_timing(world: &mut World) {
+    let any = world.rng.random_range(1..=world.nodes.len() as u64);
+    let leader = world.nodes.keys().copied().find(|id| world.member(*id).is_some_and(|member| member.view().leads));
+    let (victim, ms) = (leader.filter(|_| world.rng.random()).unwrap_or(any), any_duration(world));
+    let (sync_ms, long_ms) = (world.rng.random_range(0..=ms)..=ms, world.rng.random_range(0..4_000));
+    let node = world.nodes.get_mut(&victim).unwrap();
+    match world.rng.random_range(0..12) {
+        0 => node.sync_ms = sync_ms,
+        1 => world.nodes.values_mut().for_each(|node| node.sync_ms = sync_ms.clone()),
+        2 => node.hung_until = world.now_ms + 3 * long_ms,
+        3 => node.engine.faults().fail_next(MemFault::DiskFull, long_ms / TICK_MS),
+        4 => world.latency_ms = ms,
+        5 | 6 => world.suspend(victim, long_ms),
+        7 | 8 => heal(world),
+        _ => disturb(world),
+    }
+}
+
+pub fn heal(world: &mut World) {
+    world.cut_off.clear();
+    (world.loss, world.longest_delay_ms, world.latency_ms) = (0, 5, 0);
+}
+
+fn run(world: World, disturb: fn(&mut World)) -> u64 {
+    let world = Arc::new(Mutex::new(world));
     let mut clients = Clients::new(world.clone());
     let end = world.lock().unwrap().now_ms + 60_000;
     loop {
@@ -61,10 +87,19 @@ fn run(seed: u64, size: u64) -> u64 {
         };
         clients.ask(node);
     }
-    heal(&mut world.lock().unwrap());
-    world.lock().unwrap().run_until("scheduler that answers after all is healed", 10_000, |world| {
-        world.nodes.values().all(|node| node.member.is_some()) && world.answering().is_some()
+    let mut world = world.lock().unwrap();
+    heal(&mut world);
+    for node in world.nodes.values_mut() {
+        node.hung_until = 0;
+        node.engine.faults().clear();
+    }
+    // The disks stay as slow as they are.
+    let sync_ms = world.nodes.values().map(|node| *node.sync_ms.end()).max().unwrap();
+    world.run_until("scheduler that answers after all is healed", 10_000 + 10 * sync_ms, |world| {
+        let mut ids = 1..=world.nodes.len() as u64;
+        world.nodes.values().all(|node| node.member.is_some()) && ids.any(|id| world.admit(id).is_some())
     });
+    assert!(world.nodes.keys().all(|id| world.member(*id).unwrap().corruption().is_none()));
     clients.answers
 }
 
@@ -73,10 +108,43 @@ fn nothing_is_given_out_twice_and_nothing_acknowledged_is_lost() {
     let mut answers = 0;
     for seed in 0..60 {
         let size = [1, 3, 3, 5][seed as usize % 4];
-        answers +=
-            std::panic::catch_unwind(|| run(seed, size)).unwrap_or_else(|_| panic!("seed {seed}, {size} members"));
+        answers += std::panic::catch_unwind(|| run(World::with_members(seed, size), disturb))
+            .unwrap_or_else(|_| panic!("seed {seed}, {size} members"));
     }
     assert!(answers > 10_000, "only {answers} answers: the schedulers were hardly ever there");
+}
+
+#[test]
+fn the_same_holds_with_suspends_and_with_disks_and_links_of_any_speed() {
+    let seeds = std::env::var("SCHEDULER_SEEDS").map_or(12, |count| count.parse().unwrap());
+    let run = |seed: u64| {
+        let mut world = World::with_members(seed, [1, 3, 3, 5][seed as usize % 4]);
+        if seed % 3 == 1 {
+            world.let_clocks_stop();
+        }
+        run(world, disturb_timing)
+    };
+    let answers =
+        (0..seeds).map(|seed| std::panic::catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}")));
+    assert!(answers.sum::<u64>() > 100 * seeds, "the schedulers were hardly ever there");
+}
+
+#[test]
+fn a_resumed_leader_serves_nothing_even_if_its_clock_has_stopped() {
+    for clocks_stop in [false, true] {
+        let mut world = World::with_members(1, 3);
+        if clocks_stop {
+            world.let_clocks_stop();
+        }
+        world.run_for(3_000);
+        let old = (1..=3).find(|id| world.admit(*id).is_some()).unwrap();
+        world.suspend(old, 3_000);
+        world.run_for(2_800);
+        assert!((1..=3).any(|id| id != old && world.admit(id).is_some()));
+        world.run_for(200);
+        assert!(world.member(old).unwrap().view().leads);
+        assert_eq!(world.admit(old), None);
+    }
 }
 
 #[test]

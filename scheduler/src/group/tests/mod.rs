@@ -2,6 +2,7 @@
 
 mod clients;
 mod corruption;
+mod disks;
 mod etcd;
 mod faults;
 mod members;

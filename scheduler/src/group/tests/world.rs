@@ -3,6 +3,7 @@
 //! A write of the state machine lets the world go on until its outcome is known, so the code under test is that of the process.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use proto::pdpb;
@@ -10,12 +11,14 @@ use raft_core::eraftpb::{Message, MessageType};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use slog::{Discard, Logger, o};
-use storage::{Durability, MemEngine, WriteBatch};
+use storage::{Durability, Engine, MemEngine, WriteBatch};
 
 use crate::group::{Identity, Member, Proposer, Replicated, TICK_MS, found, join, not_leading};
 use crate::state::{DEFAULT_SCHEDULE, Options};
 
 pub const CLUSTER_ID: u64 = 77;
+/// The longest that a write may wait for its outcome, if no working sync takes more than three seconds.
+const WRITE_BOUND_MS: u64 = 40_000;
 
 pub fn options(new_cluster_id: Option<u64>) -> Options {
     Options { new_cluster_id, max_peer_count: 3, schedule: DEFAULT_SCHEDULE }
@@ -31,12 +34,29 @@ pub struct Node {
     rate: u64,
     /// Nothing happens in its process before that.
     stalled_until: u64,
+    /// Its clock stands still before that, and has lost so much in all.
+    stopped_until: u64,
+    lost_ms: u64,
+    /// How long a sync takes.
+    pub sync_ms: RangeInclusive<u64>,
+    /// No write finishes before that.
+    pub hung_until: u64,
 }
 
 enum Event {
-    Tick { node: u64, start: u64 },
+    Tick {
+        node: u64,
+        start: u64,
+    },
     Deliver(Box<Message>),
     Start(u64),
+    /// A write finishes. It has either a result, because the engine shows it already, or is still to be made.
+    Written {
+        node: u64,
+        start: u64,
+        write: (WriteBatch, Durability),
+        result: Option<storage::Result<()>>,
+    },
 }
 
 /// See the module's documentation.
@@ -51,6 +71,10 @@ pub struct World {
     /// Messages that are lost, of a hundred.
     pub loss: u64,
     pub longest_delay_ms: u64,
+    /// Is added to every message's delay.
+    pub latency_ms: u64,
+    /// Whether a suspend stops a member's clock. The members hold no leases then.
+    clocks_stop: bool,
 }
 
 pub fn record(member_id: u64) -> pdpb::Member {
@@ -70,6 +94,8 @@ impl World {
             cut_off: BTreeSet::new(),
             loss: 0,
             longest_delay_ms: 5,
+            latency_ms: 0,
+            clocks_stop: false,
         };
         let engine = MemEngine::new();
         let identity = found(&engine, options(Some(CLUSTER_ID)), record(1)).unwrap();
@@ -100,7 +126,20 @@ impl World {
 
     fn add_node(&mut self, id: u64, engine: MemEngine) {
         let rate = self.rng.random_range(980..=1020);
-        self.nodes.insert(id, Node { engine, member: None, start: 0, rate, stalled_until: 0 });
+        self.nodes.insert(
+            id,
+            Node {
+                engine,
+                member: None,
+                start: 0,
+                rate,
+                stalled_until: 0,
+                stopped_until: 0,
+                lost_ms: 0,
+                sync_ms: 0..=0,
+                hung_until: 0,
+            },
+        );
         self.start(id);
     }
 
@@ -115,7 +154,45 @@ impl World {
     }
 
     pub fn local_ms(&self, id: u64) -> u64 {
-        self.now_ms * self.nodes[&id].rate / 1000
+        let node = &self.nodes[&id];
+        (self.now_ms.max(node.stopped_until) - node.lost_ms) * node.rate / 1000
+    }
+
+    /// Moves the members to machines whose clocks stop in a suspend, and restarts them with the setting for that.
+    pub fn let_clocks_stop(&mut self) {
+        self.clocks_stop = true;
+        Vec::from_iter(self.nodes.keys().copied()).into_iter().for_each(|id| self.crash(id, 0));
+    }
+
+    /// The machine stands still, and is cut off until the network is healed.
+    pub fn suspend(&mut self, id: u64, for_ms: u64) {
+        self.stall(id, for_ms);
+        self.cut_off.insert(id);
+        let node = self.nodes.get_mut(&id).unwrap();
+        if self.clocks_stop && node.stopped_until <= self.now_ms {
+            (node.stopped_until, node.lost_ms) = (self.now_ms + for_ms, node.lost_ms + for_ms);
+        }
+    }
+
+    pub fn member(&self, id: u64) -> Option<&Member<MemEngine>> {
+        self.nodes[&id].member.as_ref()
+    }
+
+    /// The session in which a member may serve a request that arrives now, by its lease or after a confirmation.
+    pub fn admit(&mut self, id: u64) -> Option<u64> {
+        if let Some(session) = self.session(id) {
+            return Some(session);
+        }
+        self.member(id)?.view().session?;
+        let (now_ms, deadline) = (self.local_ms(id), self.now_ms + self.member(id)?.confirmation_timeout_ms());
+        let round = self.drive(id, |member| member.ask_for_lease(now_ms))?;
+        while self.now_ms < deadline && self.member(id)?.view().leads {
+            if let Some(session) = self.member(id)?.confirmed_session(round) {
+                return Some(session);
+            }
+            self.step();
+        }
+        None
     }
 
     pub fn start(&mut self, id: u64) {
@@ -129,7 +206,8 @@ impl World {
         node.member = Some(Member::open(node.engine.clone(), identity, seed, logger).unwrap());
         (node.start, node.stalled_until) = (node.start + 1, 0);
         let start = node.start;
-        self.drive(id, |_| ());
+        let drift = if self.clocks_stop { 100 } else { 10 };
+        self.drive(id, |member| member.set_max_clock_drift(drift));
         let first = self.rng.random_range(0..TICK_MS);
         self.after(first, Event::Tick { node: id, start });
     }
@@ -158,11 +236,23 @@ impl World {
     /// Tells a member something, and does what follows. `None`: it does not run.
     pub fn drive<R>(&mut self, id: u64, tell: impl FnOnce(&mut Member<MemEngine>) -> R) -> Option<R> {
         let now_ms = self.local_ms(id);
-        let member = self.nodes.get_mut(&id)?.member.as_mut()?;
+        let node = self.nodes.get_mut(&id)?;
+        let member = node.member.as_mut()?;
         let result = tell(member);
         let mut messages = Vec::new();
-        // A disk that refuses a write is asked again with the next tick.
-        drop(member.work(now_ms, |message| messages.push(message)));
+        if *node.sync_ms.end() == 0 && node.hung_until <= self.now_ms {
+            // A disk that refuses a write is asked again with the next tick.
+            drop(member.work(now_ms, |message| messages.push(message)));
+        } else {
+            member.advance(now_ms, &mut |message| messages.push(message));
+            if let Some(write) = member.begin_write() {
+                let sync_ms = if write.1 == Durability::Sync { self.rng.random_range(node.sync_ms.clone()) } else { 0 };
+                let retry_ms = if member.writes.failure.is_some() { TICK_MS } else { 0 };
+                let result = self.rng.random::<bool>().then(|| node.engine.write(write.0.clone(), write.1));
+                let event = Event::Written { node: id, start: node.start, write, result };
+                self.after(sync_ms + retry_ms, event);
+            }
+        }
         messages.into_iter().for_each(|message| self.send(message));
         self.check_leases();
         Some(result)
@@ -176,7 +266,7 @@ impl World {
         if !lost {
             let twice = self.loss > 0 && self.rng.random_range(0..20) == 0;
             for _ in 0..1 + u8::from(twice) {
-                let delay = self.rng.random_range(0..=self.longest_delay_ms);
+                let delay = self.latency_ms + self.rng.random_range(0..=self.longest_delay_ms);
                 self.after(delay, Event::Deliver(Box::new(message.clone())));
             }
         }
@@ -211,7 +301,7 @@ impl World {
         let ((at, _), event) = self.events.pop_first().expect("ticks follow ticks");
         self.now_ms = self.now_ms.max(at);
         let concerned = match &event {
-            Event::Tick { node, .. } => *node,
+            Event::Tick { node, .. } | Event::Written { node, .. } => *node,
             Event::Deliver(message) => message.to,
             Event::Start(node) => return self.start(*node),
         };
@@ -220,7 +310,16 @@ impl World {
             return self.after(node.stalled_until - self.now_ms, event);
         }
         match event {
-            Event::Tick { start, .. } if start != node.start => {}
+            Event::Tick { start, .. } | Event::Written { start, .. } if start != node.start => {}
+            Event::Written { .. } if node.hung_until > self.now_ms => self.after(TICK_MS, event),
+            Event::Written { write: (batch, durability), result, .. } => {
+                let (result, mut messages) =
+                    (result.unwrap_or_else(|| node.engine.write(batch, durability)), Vec::new());
+                self.drive(concerned, |member| {
+                    drop(member.finish_write(result, &mut |message| messages.push(message)))
+                });
+                messages.into_iter().for_each(|message| self.send(message));
+            }
             Event::Tick { start, .. } => {
                 let now_ms = self.local_ms(concerned);
                 self.drive(concerned, |member| member.tick(now_ms));
@@ -287,8 +386,10 @@ impl Proposer for Door {
         if durability == Durability::Buffered {
             return Ok(());
         }
+        let deadline = self.world()?.now_ms + WRITE_BOUND_MS;
         loop {
             let mut world = self.world()?;
+            assert!(world.now_ms < deadline, "S-BOUND: a write has no outcome: {}", world.describe());
             match world.nodes[&self.node].member.as_ref().map(|member| member.outcome(position)) {
                 Some(Some(true)) => return Ok(()),
                 Some(None) => world.step(),

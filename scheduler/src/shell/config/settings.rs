@@ -11,7 +11,7 @@
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Flags, LogConfig};
+use super::{ClockDrift, Config, Flags, LogConfig};
 use crate::shell::error::{Error, Result};
 use crate::state::LocationLabels;
 
@@ -25,6 +25,8 @@ pub struct Settings {
     pub log_format: Format,
     /// `location-labels`.
     pub location_labels: LocationLabels,
+    /// `max-clock-drift`.
+    pub max_clock_drift: ClockDrift,
 }
 
 /// The keys of a configuration file.
@@ -38,6 +40,7 @@ pub(super) struct File {
     data_dir: std::path::PathBuf,
     max_replicas: u32,
     location_labels: LocationLabels,
+    max_clock_drift: ClockDrift,
     schedule: super::ScheduleConfig,
     log: Section,
     security: security::Settings,
@@ -76,20 +79,43 @@ impl Default for File {
 }
 
 impl From<Settings> for File {
-    fn from(Settings { config, log_format, location_labels }: Settings) -> Self {
+    fn from(Settings { config, log_format, location_labels, max_clock_drift }: Settings) -> Self {
         let Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security } = config;
         let log = Section::new(&log.level, &log.file, log_format);
-        Self { name, addr, advertise_addr, join, data_dir, max_replicas, location_labels, schedule, log, security }
+        Self {
+            name,
+            addr,
+            advertise_addr,
+            join,
+            data_dir,
+            max_replicas,
+            location_labels,
+            max_clock_drift,
+            schedule,
+            log,
+            security,
+        }
     }
 }
 
 impl From<File> for Settings {
     fn from(file: File) -> Self {
-        let File { name, addr, advertise_addr, join, data_dir, max_replicas, location_labels, schedule, log, security } =
-            file;
+        let File {
+            name,
+            addr,
+            advertise_addr,
+            join,
+            data_dir,
+            max_replicas,
+            location_labels,
+            max_clock_drift,
+            schedule,
+            log,
+            security,
+        } = file;
         let (log_format, log) = (log.format, log.into());
         let config = Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security };
-        Self { config, log_format, location_labels }
+        Self { config, log_format, location_labels, max_clock_drift }
     }
 }
 
@@ -133,6 +159,13 @@ mod tests {
         ] {
             assert!(parse(list).unwrap_err().to_string().contains(cause), "{list}");
         }
+    }
+
+    #[test]
+    fn the_clock_drift_is_read_checked_and_printed() {
+        let parse = |percent: u64| Settings::parse(&format!("max-clock-drift = {percent}"));
+        assert!(parse(100).unwrap().to_toml().unwrap().contains("max-clock-drift = 100"));
+        assert!([0, 101].into_iter().all(|wrong| parse(wrong).unwrap_err().to_string().contains("from 1 to 100")));
     }
 
     #[test]

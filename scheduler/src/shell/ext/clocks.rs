@@ -12,13 +12,14 @@ use client::clock::{MemberClock, Owner, Reading};
 use client::{Endpoints, SchedulerClient};
 use proto::healthpb::clocks_server::Clocks;
 use proto::healthpb::{CompareClocksRequest, CompareClocksResponse};
-use proto::{errorpb, pdpb};
+use proto::pdpb;
 use security::Security;
 use slog::Logger;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use crate::ext::clocks::LeaderClocks;
+use crate::group::engine::unavailable;
 use crate::shell::clock::Clock;
 use crate::shell::node::{Cluster, Node};
 use crate::state::{Error, Result};
@@ -114,8 +115,7 @@ impl<E: Engine> Node<E> {
         self.compare_clocks(cluster, &CompareClocksRequest::default());
         if cluster.clock_vote().awaits_reports() {
             let message = "the new scheduler leader is comparing its clock with the other members'; retry";
-            let error = errorpb::Error { message: message.to_owned(), ..Default::default() };
-            return Err(Error::Storage(storage::Error::Region(error.into())));
+            return Err(Error::Storage(unavailable(message)));
         }
         self.time.heard_session.store(session, Ordering::SeqCst);
         Ok(())
@@ -138,7 +138,7 @@ pub(crate) async fn keep_comparing<E: Engine>(node: Arc<Node<E>>, security: Secu
                 });
             }
             if view.leads {
-                let _no_longer_leads = node.with_cluster(|it| Ok(node.compare_clocks(it, &Default::default())));
+                let _no_longer_leads = node.look_up(|it| Ok(node.compare_clocks(it, &Default::default())));
             }
             let pause = match &link {
                 Some((_, leader)) => node.time.member.compare(leader).await,
@@ -160,7 +160,7 @@ pub(crate) struct ClockService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 impl<E: Engine> ClockService<E> {
     fn report(&self, report: &CompareClocksRequest) -> Answer {
-        self.0.answer(report.header.as_ref(), |cluster| Ok(self.0.compare_clocks(cluster, report)))
+        self.0.answer_lookup(report.header.as_ref(), |cluster| Ok(self.0.compare_clocks(cluster, report)))
     }
 }
 

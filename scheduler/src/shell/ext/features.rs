@@ -41,7 +41,7 @@ impl<E: Engine> Features for FeatureService<E> {
     }
 
     async fn get_features(&self, request: Request<GetFeaturesRequest>) -> Answer {
-        self.0.answer(request.get_ref().header.as_ref(), |cluster| cluster.features(self.0.now_ms()))
+        self.0.answer_lookup(request.get_ref().header.as_ref(), |cluster| cluster.features(self.0.now_ms()))
     }
 
     async fn set_exact_splits(&self, request: Request<SetExactSplitsRequest>) -> Answer {

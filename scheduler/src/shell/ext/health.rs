@@ -12,9 +12,9 @@ use proto::pdpb::RequestHeader;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
-use crate::ext::health::{HealthProblem, Observations, TICK_MS};
+use crate::ext::health::{HealthProblem, Observations, TICK_MS, schedulers};
 use crate::shell::node::{Cluster, Node};
-use crate::shell::replica::blocking;
+use crate::shell::replica::{CORRUPTION_REMEDY, blocking};
 use crate::shell::reply::Reply;
 use crate::state::{Error, Result};
 
@@ -27,18 +27,23 @@ pub(crate) struct HealthService<E: Engine>(pub(crate) Arc<Node<E>>);
 impl<E: Engine> Health for HealthService<E> {
     async fn report_health(&self, request: Request<ReportHealthRequest>) -> Answer<ReportHealthResponse> {
         let ReportHealthRequest { header, report } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
+        self.0.answer_lookup(header.as_ref(), |cluster| {
             cluster.report_health(report.unwrap_or_default())?;
             Ok(ReportHealthResponse::default())
         })
     }
 
     async fn get_health(&self, request: Request<GetHealthRequest>) -> Answer<GetHealthResponse> {
-        self.0.answer_with_health(request.get_ref().header.as_ref(), |cluster, problems| GetHealthResponse {
-            header: None,
+        self.0.check_cluster(request.get_ref().header.as_ref())?;
+        let response = |problems: Vec<HealthProblem>| GetHealthResponse {
             problems: problems.iter().map(HealthProblem::to_wire).collect(),
+            ..Default::default()
+        };
+        let result = self.0.with_health(|cluster, problems| GetHealthResponse {
             store_states: cluster.store_states().into_iter().map(|(id, state)| (id, state.to_owned())).collect(),
-        })
+            ..response(problems)
+        });
+        self.0.reply(result.or_else(|error| self.0.outage_causes().map(response).ok_or(error)))
     }
 }
 
@@ -49,8 +54,26 @@ impl<E: Engine> Node<E> {
         header: Option<&RequestHeader>,
         show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R,
     ) -> Answer<R> {
-        let reply = self.with_health(show);
-        self.answer(header, |_| reply)
+        self.check_cluster(header)?;
+        self.reply(self.with_health(show))
+    }
+
+    fn scheduler_problems(&self) -> Vec<HealthProblem> {
+        self.replica.with_member(|group| {
+            let members = group.view().members;
+            members.iter().flat_map(|(id, member)| schedulers::problems_of(member, &group.status_of(*id))).collect()
+        })
+    }
+
+    /// If this scheduler cannot serve, and knows no other leader: the faults that explain it.
+    pub(crate) fn outage_causes(&self) -> Option<Vec<HealthProblem>> {
+        let view = self.replica.view().borrow().clone();
+        if view.failure.is_none() || (!view.leads && view.leader_id != 0) {
+            return None;
+        }
+        let mut problems = self.scheduler_problems();
+        problems.extend(self.replica.corruption().map(|_| schedulers::unreadable(&self.own, CORRUPTION_REMEDY)));
+        (!problems.is_empty()).then(|| problems.into_iter().map(schedulers::during_outage).collect())
     }
 
     /// Calls `show` with the state and its current problems.
@@ -61,7 +84,9 @@ impl<E: Engine> Node<E> {
         let mut corrupted = self.replica.with_member(|member| member.corrupted_members());
         let restore_markers = match self.restore_markers() {
             Ok(markers) => markers,
-            Err(not_leader @ Error::Storage(storage::Error::Region(_))) => return Err(not_leader),
+            Err(error @ Error::Storage(storage::Error::Region(_) | storage::Error::DiskFull { .. })) => {
+                return Err(error);
+            }
             // Unreadable etcd keys must not hide the other problems.
             Err(_) => {
                 corrupted.insert(self.own.member_id);
@@ -71,10 +96,11 @@ impl<E: Engine> Node<E> {
         let (members, _) = self.members();
         let observations = Observations {
             restore_markers,
+            scheduler_problems: self.scheduler_problems(),
             unreachable_schedulers: members.iter().filter(|it| !self.hears(it.member_id)).cloned().collect(),
             corrupted_schedulers: members.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),
         };
-        self.with_cluster(|cluster| {
+        self.look_up(|cluster| {
             cluster.observe(observations);
             Ok(show(cluster, cluster.problems()))
         })
@@ -86,7 +112,7 @@ pub(crate) async fn tick<E: Engine>(node: Arc<Node<E>>) {
     let mut stop = node.stop.clone();
     while tokio::time::timeout(Duration::from_millis(TICK_MS), stop.wait_for(|stopped| *stopped)).await.is_err() {
         let _not_leader = blocking(|| {
-            node.with_cluster(|cluster| {
+            node.look_up(|cluster| {
                 cluster.tick_health();
                 Ok(())
             })

@@ -86,6 +86,9 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         add_safe_points(cluster, now_ms, &moment);
     });
     let leads = looked.is_ok();
+    if !leads && let Some(problems) = node.outage_causes() {
+        add_problems(&problems, &moment);
+    }
     // Unreadable etcd keys are among the problems already.
     if leads && let Ok(records) = node.backup_records() {
         add_backups(&records, &moment);

@@ -115,6 +115,10 @@ fn from_cluster<E: Engine, R: IntoResponse>(
 /// The response to a failed request, which is a redirect if another scheduler leads.
 fn failure<E: Engine>(node: &Node<E>, uri: &Uri, error: Error) -> Response {
     match error {
+        // A redirect would repeat a write whose outcome is unknown.
+        Error::Storage(storage::Error::Region(cause)) if cause.not_leader.is_none() => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", cause.message)).into_response()
+        }
         Error::Storage(storage::Error::Region(_)) => match node.members().1 {
             Some(leader) if leader.member_id != node.own.member_id => {
                 Redirect::temporary(&format!("{}{uri}", status::url(&leader))).into_response()

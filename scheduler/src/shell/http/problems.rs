@@ -15,7 +15,8 @@ use super::{Shared, failure};
 use crate::ext::health::{HealthProblem, Severity};
 
 pub(super) async fn probe<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
-    let response = site.node.with_health(|_, problems| {
+    let problems = site.node.with_health(|_, problems| problems);
+    let response = problems.or_else(|error| site.node.outage_causes().ok_or(error)).map(|problems| {
         let is_healthy = problems.iter().all(|problem| problem.severity == Severity::Notice);
         let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         (status, Json(problems.iter().map(to_json).collect::<Value>()))

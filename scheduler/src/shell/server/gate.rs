@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -18,7 +19,9 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::service::Routes;
 
-const NOT_STARTED: &str = "the scheduler stopped during its start";
+const NOT_STARTED: &str = "the scheduler has not finished starting: retry, or see its /ready and its log";
+/// How long a request waits for the end of the start.
+const START_WAIT: Duration = Duration::from_secs(5);
 
 /// What a scheduler serves once it has started.
 pub(super) struct Started {
@@ -54,7 +57,7 @@ impl Gate {
     }
 
     async fn wait(mut self) -> Option<Arc<Started>> {
-        self.started.wait_for(Option::is_some).await.ok()?.clone()
+        tokio::time::timeout(START_WAIT, self.started.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 }
 

@@ -110,6 +110,28 @@ fn an_old_copy_goes_on_behind_what_stores_have_taken() {
     assert_eq!(oracle.generate(1, 600_001).unwrap().physical, first.physical + 1);
 }
 
+#[cfg(not(core_only))]
+#[test]
+fn a_renewal_counts_once_it_is_committed_unless_a_later_write_replaces_it() {
+    for is_replaced in [false, true] {
+        let engine = MemEngine::new();
+        let mut oracle = oracle(&engine);
+        assert!(oracle.due_renewal(0).is_none(), "an unused oracle writes nothing");
+        oracle.generate(1, 10_000).unwrap();
+        assert_eq!([11_000, 12_000, 50_000].map(|now_ms| oracle.due_renewal(now_ms).is_some()), [false, true, false]);
+        oracle.set_sync_time(2_000);
+        let renewal = oracle.due_renewal(12_000).unwrap();
+        if is_replaced {
+            oracle.set_sync_time(0);
+            oracle.generate(1, 13_000).unwrap();
+        }
+        engine.faults().set_free_bytes(Some(0));
+        assert!(oracle.generate(1, 20_000).is_err());
+        oracle.finish_renewal(renewal);
+        assert_eq!(oracle.generate(1, 20_000).is_err(), is_replaced);
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Generate { count: u32, now_ms: u64 },

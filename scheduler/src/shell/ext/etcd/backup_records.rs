@@ -5,13 +5,15 @@ use proto::backup_record::BackupRecord;
 use storage::Engine;
 
 use super::Etcd;
+use crate::shell::access::QUEUE_TIMEOUT;
 use crate::shell::node::Node;
 use crate::state::Result;
 
 impl<E: Engine> Node<E> {
     /// All valid records.
     pub(in crate::shell) fn backup_records(&self) -> Result<Vec<BackupRecord>> {
-        let etcd = self.in_session(&self.etcd.loaded, |engine| Etcd::open(engine, self.replica.now_ms()))?;
+        let etcd =
+            self.in_session(&self.etcd.loaded, QUEUE_TIMEOUT, |engine| Etcd::open(engine, self.replica.now_ms()))?;
         Ok(etcd
             .keys_with_prefix(BACKUP_RECORD_PREFIX)
             .filter_map(|pair| BackupRecord::parse(&pair.key, &pair.value))

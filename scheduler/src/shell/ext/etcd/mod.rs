@@ -36,7 +36,8 @@ pub(crate) use self::links::Links;
 pub(crate) use self::to_leader::ToLeader;
 use crate::ext::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
 use crate::group::Replicated;
-use crate::shell::node::{Loaded, Node};
+use crate::shell::access::{Loaded, QUEUE_TIMEOUT};
+use crate::shell::node::Node;
 use crate::shell::replica::blocking;
 use crate::state::{Error, Result};
 
@@ -65,7 +66,7 @@ pub(crate) struct EtcdState<E> {
 impl<E> Default for EtcdState<E> {
     fn default() -> Self {
         Self {
-            loaded: Mutex::default(),
+            loaded: Loaded::default(),
             local: Mutex::default(),
             revision: published::Sender::new(0),
             watch_quota: Arc::new(Semaphore::new(WATCH_BYTES)),
@@ -124,7 +125,8 @@ impl<E: Engine> Node<E> {
     /// As etcd's clients know them.
     fn with_etcd<R>(&self, call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>) -> std::result::Result<R, Status> {
         let load = |engine| Etcd::open(engine, self.replica.now_ms());
-        let mut etcd = self.in_session(&self.etcd.loaded, load).map_err(|error| self.refuse_etcd(error))?;
+        let mut etcd =
+            self.in_session(&self.etcd.loaded, QUEUE_TIMEOUT, load).map_err(|error| self.refuse_etcd(error))?;
         let outcome = call(&mut etcd, self.replica.now_ms());
         self.etcd.tell(etcd.revision());
         outcome.map_err(|error| self.refuse_etcd(error))
@@ -133,7 +135,12 @@ impl<E: Engine> Node<E> {
     fn refuse_etcd(&self, error: Error) -> Status {
         match error {
             Error::Etcd(refusal) => refuse(refusal),
-            Error::Storage(storage::Error::Region(_)) => Status::unavailable("etcdserver: leader changed"),
+            Error::Storage(storage::Error::Region(cause)) => Status::unavailable(match &*cause {
+                // This is how etcd reports a proposal that may still be applied.
+                cause if cause.undetermined_result.is_some() => "etcdserver: request timed out",
+                cause if cause.not_leader.is_some() => "etcdserver: leader changed",
+                cause => &cause.message,
+            }),
             Error::Storage(cause) => self.broken(&cause),
             error @ Error::InvalidRequest { .. } => Status::invalid_argument(error.to_string()),
             error => Status::internal(error.to_string()),

@@ -1,5 +1,8 @@
 //! Reads the etcd keys with which unfinished restores mark the cluster, for its health.
 
+use std::sync::PoisonError;
+use std::time::Duration;
+
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 use proto::{RESTORE_MARKER_PREFIX, RESTORE_RECEIPT_PREFIX};
@@ -7,10 +10,13 @@ use storage::Engine;
 
 use super::{Etcd, MAX_MESSAGE_BYTES};
 use crate::shell::node::Node;
-use crate::state::Result;
+use crate::shell::replica::blocking;
+use crate::state::{Error, Result};
 
 /// Bounds the problems that one response lists.
 const MAX_MARKERS: usize = 10;
+/// How long the health report waits for writes, which take long just when it is needed.
+const WRITE_WAIT: Duration = Duration::from_millis(500);
 
 impl<E: Engine> Node<E> {
     /// The keys and values of the first markers.
@@ -21,9 +27,21 @@ impl<E: Engine> Node<E> {
             limit: MAX_MARKERS as i64,
             ..Default::default()
         };
-        let mut etcd = self.in_session(&self.etcd.loaded, |engine| Etcd::open(engine, self.replica.now_ms()))?;
         // Clients that exhaust the memory for responses must not disable the health report.
-        etcd.limit_answers(MAX_MARKERS * MAX_MESSAGE_BYTES);
-        Ok(etcd.range(&request)?.kvs.into_iter().map(|pair| (pair.key, pair.value)).collect())
+        let limit = MAX_MARKERS * MAX_MESSAGE_BYTES;
+        let load = |engine| Etcd::open(engine, self.replica.now_ms());
+        let response = match self.in_session(&self.etcd.loaded, WRITE_WAIT, load) {
+            Ok(mut etcd) => {
+                etcd.limit_answers(limit);
+                etcd.range(&request)
+            }
+            Err(Error::Storage(storage::Error::Region(cause))) if cause.server_is_busy.is_some() => blocking(|| {
+                let mut local = self.etcd.local.lock().unwrap_or_else(PoisonError::into_inner);
+                local.catch_up(&self.replica.engine.snapshot())?;
+                local.range(&request, limit)
+            }),
+            Err(error) => Err(error),
+        };
+        Ok(response?.kvs.into_iter().map(|pair| (pair.key, pair.value)).collect())
     }
 }

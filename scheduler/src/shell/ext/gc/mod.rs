@@ -31,7 +31,7 @@ impl<E: Engine> Node<E> {
 
     pub(crate) fn update_gc_safe_point(&self, request: UpdateGcSafePointRequest) -> Answer<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_safe_point(cluster, safe_point)?;
             let new_safe_point =
                 cluster.update_gc_safe_point_in(None, caller(&header), safe_point, self.time.earliest_ms())?;
@@ -44,7 +44,7 @@ impl<E: Engine> Node<E> {
         request: UpdateGcSafePointV2Request,
     ) -> Answer<UpdateGcSafePointV2Response> {
         let UpdateGcSafePointV2Request { header, keyspace_id, safe_point, keyspace_identity } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             let keyspace = keyspace_v2(keyspace_id, &keyspace_identity)?;
             self.check_safe_point(cluster, safe_point)?;
             let new_safe_point =
@@ -58,7 +58,7 @@ impl<E: Engine> Node<E> {
         request: UpdateServiceGcSafePointRequest,
     ) -> Answer<UpdateServiceGcSafePointResponse> {
         let UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
             let now_ms = self.time_for(&service_id);
             let minimum = cluster.update_service_safe_point(&service_id, safe_point, ttl, now_ms)?;
@@ -78,7 +78,7 @@ impl<E: Engine> Node<E> {
         let UpdateServiceSafePointV2Request { header, keyspace_id, service_id, safe_point, ttl, keyspace_identity } =
             request;
         let caller = caller(&header);
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             let keyspace = keyspace_v2(keyspace_id, &keyspace_identity)?;
             self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
             let now_ms = self.time_for(&service_id);
@@ -98,7 +98,7 @@ impl<E: Engine> Node<E> {
         request: AdvanceTxnSafePointRequest,
     ) -> Answer<AdvanceTxnSafePointResponse> {
         let AdvanceTxnSafePointRequest { header, keyspace_scope, target } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_safe_point(cluster, target)?;
             let advance = cluster.advance_txn_safe_point(keyspace(keyspace_scope), target, self.time.earliest_ms())?;
             let describe = |it: GcBarrierInfo| format!("GC barrier {} at timestamp {}", it.barrier_id, it.barrier_ts);
@@ -116,7 +116,7 @@ impl<E: Engine> Node<E> {
         request: AdvanceGcSafePointRequest,
     ) -> Answer<AdvanceGcSafePointResponse> {
         let AdvanceGcSafePointRequest { header, keyspace_scope, target } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_clock_reports(cluster)?;
             let (old_gc_safe_point, new_gc_safe_point) =
                 cluster.advance_gc_safe_point_in(keyspace(keyspace_scope), target, self.time.earliest_ms())?;
@@ -127,7 +127,7 @@ impl<E: Engine> Node<E> {
     pub(crate) fn set_gc_barrier(&self, request: SetGcBarrierRequest) -> Answer<SetGcBarrierResponse> {
         let SetGcBarrierRequest { header, keyspace_scope, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_clock_reports(cluster)?;
             let set = cluster.set_gc_barrier(keyspace(keyspace_scope), caller(&header), barrier, self.now_ms())?;
             Ok(SetGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
@@ -136,7 +136,7 @@ impl<E: Engine> Node<E> {
 
     pub(crate) fn delete_gc_barrier(&self, request: DeleteGcBarrierRequest) -> Answer<DeleteGcBarrierResponse> {
         let DeleteGcBarrierRequest { header, keyspace_scope, barrier_id } = request;
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             let deleted_barrier_info =
                 cluster.delete_gc_barrier(keyspace(keyspace_scope), caller(&header), &barrier_id, self.now_ms())?;
             Ok(DeleteGcBarrierResponse { deleted_barrier_info, ..Default::default() })
@@ -149,7 +149,7 @@ impl<E: Engine> Node<E> {
     ) -> Answer<SetGlobalGcBarrierResponse> {
         let SetGlobalGcBarrierRequest { header, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
-        self.answer(header.as_ref(), |cluster| {
+        self.answer_deferred(header.as_ref(), |cluster| {
             self.check_clock_reports(cluster)?;
             let set = cluster.set_global_gc_barrier(barrier, self.now_ms())?;
             Ok(SetGlobalGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
@@ -160,7 +160,7 @@ impl<E: Engine> Node<E> {
         &self,
         request: DeleteGlobalGcBarrierRequest,
     ) -> Answer<DeleteGlobalGcBarrierResponse> {
-        self.answer(request.header.as_ref(), |cluster| {
+        self.answer_deferred(request.header.as_ref(), |cluster| {
             let deleted_barrier_info = cluster.delete_global_gc_barrier(&request.barrier_id, self.now_ms())?;
             Ok(DeleteGlobalGcBarrierResponse { deleted_barrier_info, ..Default::default() })
         })

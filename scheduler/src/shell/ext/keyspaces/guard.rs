@@ -161,7 +161,7 @@ impl<E: Engine> Caller<E> {
 
     /// Checks that `id` is one of the caller's keyspaces. Returns whether it has GC safe points of its own.
     fn check_id(&self, id: Option<u32>) -> Result<bool, Status> {
-        let found = self.node.with_cluster(|cluster| {
+        let found = self.node.look_up(|cluster| {
             let keyspace = id.and_then(|id| cluster.keyspace_by_id(id));
             let unnamed = id.filter(|id| cluster.keyspace_awaits_restore(*id));
             Ok((keyspace.filter(|keyspace| self.names.contains(&keyspace.name)).map(has_own_gc), unnamed))
