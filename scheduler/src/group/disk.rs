@@ -14,19 +14,19 @@ use super::engine::unavailable;
 use super::status::DiskFault;
 use super::{ELECTION_TICKS, Member};
 
-/// Ticks from a sync to the next probe while some disk is suspect, and otherwise.
-const PROBE_TICKS: u32 = 10;
-const IDLE_PROBE_TICKS: u32 = 100;
+/// Ticks from a sync to the next probe while some disk is suspect, and otherwise. Primes do not miss periodic stalls.
+const PROBE_TICKS: u32 = 7;
+const IDLE_PROBE_TICKS: u32 = 97;
 /// How long a write may take on fast disks.
 const TIMEOUT_TICKS: u32 = 100;
-/// A commit may wait for the sync in flight, for its own, and for the one that its application is batched with.
-const SYNCS_PER_COMMIT: u32 = 3;
+/// An entry is appended, then applied. Each write may wait for the sync in flight, and be batched with another.
+const SYNCS_PER_COMMIT: u32 = 4;
 /// Longer syncs do not extend a timeout further.
 const MAX_SYNC_TICKS: u32 = 200;
 /// An overdue write must take this many times as long as the syncs of a successor.
 const OVERDUE_FACTOR: u32 = 3;
-/// How long a full leader waits to learn whether the other disks are full too.
-const FULL_TICKS: u32 = 2 * ELECTION_TICKS as u32;
+/// How long a leader waits to learn whether the other disks share its fault. It is less than half a timestamp window.
+const GRACE_TICKS: u32 = 2 * ELECTION_TICKS as u32;
 
 #[derive(Default)]
 pub(super) struct Disk {
@@ -109,9 +109,9 @@ impl<E: Engine> Member<E> {
             return;
         }
         match fault {
-            Some(DiskFault::Slow) => warn!(self.logger, "disk is slow; avoiding leadership; check the device"),
-            Some(DiskFault::Hung) => error!(self.logger, "disk is hung; avoiding leadership; check the device"),
-            Some(DiskFault::Full) => error!(self.logger, "disk is full; avoiding leadership; free some space"),
+            Some(DiskFault::Slow) => warn!(self.logger, "disk is slow; check the device"),
+            Some(DiskFault::Hung) => error!(self.logger, "disk is hung; check the device"),
+            Some(DiskFault::Full) => error!(self.logger, "disk is full; free some space"),
             None => info!(self.logger, "disk has recovered"),
         }
     }
@@ -139,13 +139,13 @@ impl<E: Engine> Member<E> {
         let (raft, other, wait) = (&self.node.raft, self.peers.get(member_id), self.writes.wait.unwrap_or(0));
         // The detector needs seconds, and all transactions stop when the timestamp window is used up. Entries that
         // the other member has acknowledged show at once that its disk works.
-        let is_outrun = wait >= ELECTION_TICKS as u32
+        let is_outrun = wait >= GRACE_TICKS
             && raft.tracker().get(member_id).is_some_and(|progress| progress.matched > raft.applied())
             && self.reach.has_report(member_id);
         let is_faster = other.wait.max(other.last_sync).saturating_mul(OVERDUE_FACTOR) < wait;
         other.can_append()
             && (self.disk.detector.successors().contains(&member_id)
-                || self.disk.full_ticks >= FULL_TICKS
+                || self.disk.full_ticks >= GRACE_TICKS
                 || (is_faster && (is_outrun || self.is_disk_blocked())))
     }
 }

@@ -10,8 +10,7 @@ use crate::group::status::{DiskFault, Status};
 
 /// The problems that a member's status shows.
 pub(crate) fn problems_of(member: &Member, status: &Status) -> impl Iterator<Item = HealthProblem> + use<> {
-    const CHECK_DEVICE: &str =
-        "Check the device and its load, or replace the scheduler. It recovers without a restart.";
+    const CHECK_DEVICE: &str = "Check the device and its load. It recovers without a restart.";
     let disk = status.disk_fault().map(|fault| {
         let (kind, symptom, remedy) = match fault {
             DiskFault::Slow => (Kind::SlowDisk, "has a slow or stalling disk", CHECK_DEVICE),

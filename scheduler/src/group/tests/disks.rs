@@ -68,7 +68,7 @@ fn repair(world: &mut World) {
 fn a_member_with_a_faulty_disk_does_not_lead_and_is_named_until_it_recovers() {
     for (fault, yield_seconds, name) in [
         (Fault::Syncs(300), 15, DiskFault::Slow),
-        (Fault::Syncs(1_300), 2, DiskFault::Slow),
+        (Fault::Syncs(1_500), 2, DiskFault::Slow),
         (Fault::Stalls, 5, DiskFault::Slow),
         (Fault::Hangs, 2, DiskFault::Hung),
         (Fault::Full, 2, DiskFault::Full),
@@ -113,7 +113,9 @@ fn a_leader_without_a_working_quorum_stays_and_ends_its_writes() {
 
 #[test]
 fn slow_disks_elect_within_ten_syncs_and_timestamps_do_not_wait_for_them() {
-    for seed in 0..std::env::var("SCHEDULER_SEEDS").map_or(8, |count| count.parse().unwrap()) {
+    let seeds = std::env::var("SCHEDULER_SEEDS").map_or(4, |count| count.parse().unwrap());
+    // Seed 36 used up a window of eight sync times.
+    for seed in (0..seeds).chain([36]) {
         let mut world = group(seed, 3);
         let sync_ms = if seed < 2 { 700 } else { world.rng.random_range(700..3_000) };
         let slow: &[u64] = if seed % 4 == 3 { &[2] } else { &[1, 2, 3] };

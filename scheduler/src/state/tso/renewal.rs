@@ -8,8 +8,8 @@ use storage::{Engine, WriteBatch};
 use super::{FAR_AHEAD_MS, MAX_PHYSICAL, TimestampOracle, WINDOW_MS};
 use crate::state::records::{TSO_WINDOW, put_u64};
 
-/// A commit takes up to three syncs, and must fit into half a window.
-const SYNCS_PER_WINDOW: u64 = 8;
+/// A commit takes up to four syncs, and must fit into half a window.
+const SYNCS_PER_WINDOW: u64 = 10;
 /// The next leader starts up to a window ahead of the clock.
 const MAX_WINDOW_MS: u64 = FAR_AHEAD_MS / 2;
 
