@@ -16,15 +16,20 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
 /// changes there, on which the caller is about to rely.
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
-    let missing = path.ancestors().take_while(|ancestor| !ancestor.exists()).count();
-    fs::create_dir_all(&path)?;
-    sync_dir(&path)?;
-    // An ancestor may belong to another user, or to a read-only file system.
+    create_name(&path)?;
+    sync_dir(&path)
+}
+
+/// Proceeds one level at a time, so that a kill leaves only the deepest directory's name unsynced.
+fn create_name(path: &Path) -> io::Result<()> {
+    let Some(parent) = path.parent() else { return Ok(()) };
+    if !path.is_dir() {
+        create_name(parent)?;
+        fs::create_dir_all(path)?;
+    }
+    // The parent may belong to another user, or to a read-only file system.
     let foreign = [ErrorKind::PermissionDenied, ErrorKind::InvalidInput, ErrorKind::ReadOnlyFilesystem];
-    path.ancestors().skip(1).take(missing + 1).try_for_each(|ancestor| match sync_dir(ancestor) {
-        Err(error) if foreign.contains(&error.kind()) => Ok(()),
-        other => other,
-    })
+    sync_dir(parent).or_else(|error| if foreign.contains(&error.kind()) { Ok(()) } else { Err(error) })
 }
 
 /// Creates or replaces a file atomically. A crash may leave `NAME.new` beside it.

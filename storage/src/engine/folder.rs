@@ -36,21 +36,11 @@ pub fn has_log(engine: &Path) -> io::Result<bool> {
 #[cfg(feature = "rocksdb")]
 pub(crate) fn mark_primed(engine: &Path) -> io::Result<()> {
     fs::File::create(engine.join(PRIMED))?;
-    fs::File::open(engine)?.sync_all()
+    super::durable::sync_dir(engine)
 }
 
 /// From now on the log may be empty, as while the engine is being opened. Returns whether that is new.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn unmark_primed(engine: &Path) -> io::Result<bool> {
-    remove_marker(engine, PRIMED)
-}
-
-/// Removes a file durably. Returns whether it existed.
-#[cfg(feature = "rocksdb")]
-pub(crate) fn remove_marker(engine: &Path, name: &str) -> io::Result<bool> {
-    match fs::remove_file(engine.join(name)) {
-        Ok(()) => fs::File::open(engine)?.sync_all().map(|()| true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
+    super::durable::remove_file(&engine.join(PRIMED))
 }

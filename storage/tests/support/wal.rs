@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use storage::Durability::{self, Buffered, Sync};
 use storage::engine::folder::ACCEPT_LOSS;
+use storage::engine::rocks::{LostValue, OpenMode, is_wal_corruption, lost_value};
 use storage::{Cf, Engine, Error, Reader, RocksEngine, RocksOptions, TableWriter, WriteBatch};
 use tempfile::TempDir;
 
@@ -34,6 +35,10 @@ impl Database {
 
     fn wal(&self) -> PathBuf {
         files_with(self.directory.path(), ".log").pop().unwrap()
+    }
+
+    fn manifest(&self) -> PathBuf {
+        self.directory.path().join(fs::read_to_string(self.directory.path().join("CURRENT")).unwrap().trim_end())
     }
 
     /// Returns the bytes of the newest WAL file that the write has changed.
@@ -183,14 +188,118 @@ fn a_later_file_vouches_for_an_earlier_one() {
         db.put("c", 10, Sync);
         db.assert_refused(&earlier, |wal| wal[last.start..].fill(0));
         db.assert_refused(&earlier, |wal| wal.truncate(last.start + 20));
+        db.assert_refused(&earlier, |wal| wal.truncate(last.start));
         if db.options.recycled_wal_files > 0 {
-            db.assert_refused(&earlier, |wal| wal.truncate(last.start));
             db.assert_opens(&earlier, |wal| wal.extend_from_slice(&stale[wal.len()..]));
             db.engine.flush().unwrap();
             db.put("d", 10, Sync);
             db.assert_opens(&earlier, |obsolete| obsolete[last.start + 20] ^= 1);
         }
     }
+}
+
+#[test]
+fn an_older_file_that_ends_early_ends_the_replay() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    let (lost, earlier, manifest) = (db.put("a", 10, Buffered), db.wal(), db.manifest());
+    let before_flush = fs::read(&manifest).unwrap();
+    db.switch_wal();
+    db.put("b", 10, Buffered);
+    let copy = db.assert_refused(&earlier, |wal| wal.truncate(lost.start));
+    // Until the flush, the end of the older file was not synced.
+    fs::write(copy.path().join(manifest.file_name().unwrap()), before_flush).unwrap();
+    let before = contents(copy.path());
+    for mode in [OpenMode::default().read_only(), OpenMode::default()] {
+        assert!(contents(copy.path()) == before, "reading changes no file");
+        let engine = RocksEngine::open_with(copy.path(), &db.options, mode).unwrap();
+        let found = ["synced", "a", "b"].map(|key| engine.get(Cf::Raft, key.as_bytes()).unwrap().is_some());
+        assert_eq!(found, [true, false, false]);
+    }
+}
+
+#[test]
+fn a_missing_file_is_refused_and_nothing_changes() {
+    for db in presets().map(Database::new) {
+        let mut needed = vec![db.manifest(), "CURRENT".into(), db.wal()];
+        for key in ["a", "b"] {
+            db.put(key, 10, Sync);
+            db.switch_wal();
+            needed.push(db.wal());
+        }
+        db.put("c", 10, Sync);
+        for file in needed {
+            let copy = db.damaged(&db.wal(), |_| ());
+            fs::remove_file(copy.path().join(file.file_name().unwrap())).unwrap();
+            let before = contents(copy.path());
+            let error = RocksEngine::open(copy.path(), db.options.clone()).err();
+            let Some(Error::Corrupted { message }) = error else { panic!("{file:?}: {error:?}") };
+            assert!(message.contains("missing") && contents(copy.path()) == before, "{message}");
+            assert_eq!(is_wal_corruption(&message), file.extension().is_some(), "{message}");
+            let accepted = RocksEngine::open_with(copy.path(), &db.options, OpenMode::default().accept_loss(true));
+            assert_eq!(accepted.map(drop).is_ok(), is_wal_corruption(&message), "{message}");
+            assert_eq!(RocksEngine::open(copy.path(), db.options.clone()).is_ok(), is_wal_corruption(&message));
+        }
+    }
+}
+
+#[test]
+fn a_database_in_use_is_never_truncated() {
+    let db = Database::new(RocksOptions::kv());
+    let [hole, _] = ["a", "b"].map(|key| db.put(key, 10, Buffered));
+    let mut wal = fs::read(db.wal()).unwrap();
+    wal[hole].fill(0);
+    fs::write(db.wal(), &wal).unwrap();
+    assert!(matches!(RocksEngine::open(db.directory.path(), db.options.clone()), Err(Error::Busy { .. })));
+    assert_eq!(fs::read(db.wal()).unwrap(), wal);
+}
+
+#[test]
+fn a_torn_last_commit_of_the_manifest_is_dropped() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    let boundary = (db.manifest().metadata().unwrap().len() as usize).next_multiple_of(SECTOR);
+    let mut commit = 0..0;
+    while commit.end <= boundary {
+        commit.start = db.manifest().metadata().unwrap().len() as usize;
+        let mut tables = db.engine.table_writer("t", Cf::Raw).unwrap();
+        tables.put(&commit.start.to_be_bytes(), b"value").unwrap();
+        tables.finish().unwrap();
+        db.engine.ingest("t", &[Cf::Raw]).unwrap();
+        db.engine.remove_tables("t").unwrap();
+        commit.end = db.manifest().metadata().unwrap().len() as usize;
+    }
+    for lost in [commit.start..boundary, boundary..commit.end] {
+        db.assert_opens(&db.manifest(), |manifest| manifest[lost].fill(0));
+    }
+}
+
+#[test]
+fn an_open_whose_manifest_was_lost_is_repeated() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    db.assert_opens(&db.directory.path().join("CURRENT"), |current| *current = b"MANIFEST-000020\n".into());
+}
+
+#[test]
+fn a_lost_sector_before_the_last_commit_of_the_manifest_is_corruption() {
+    let db = Database::new(RocksOptions::kv());
+    while db.manifest().metadata().unwrap().len() < 4 * SECTOR as u64 {
+        db.switch_wal();
+    }
+    db.assert_refused(&db.manifest(), |manifest| manifest[SECTOR..2 * SECTOR].fill(0));
+}
+
+#[test]
+fn the_discarded_records_show_a_keys_last_value_unless_a_gap_follows_it() {
+    let db = Database::new(RocksOptions::kv());
+    let [_, second, _] = ["a", "b", "c"].map(|key| db.put_value(key, key.into(), Sync));
+    let values = |copy: TempDir| [b"a", b"b", b"c"].map(|key| lost_value(copy.path(), key).unwrap());
+    let put = |value: &str| LostValue::Put(value.into());
+    let flipped = db.damaged(&db.wal(), |wal| wal[second.start + 9] ^= 1);
+    assert_eq!(values(flipped), [LostValue::Unchanged, put("b"), put("c")]);
+    let erased = db.damaged(&db.wal(), |wal| wal[second].fill(0));
+    assert_eq!(values(erased), [LostValue::Unknown, LostValue::Unknown, put("c")]);
 }
 
 #[test]
@@ -220,8 +329,7 @@ fn a_record_type_at_which_rocksdb_would_loop_is_corruption() {
 #[test]
 fn a_flipped_length_in_the_manifest_is_not_its_end() {
     let db = Database::new(RocksOptions::kv());
-    let current = fs::read_to_string(db.directory.path().join("CURRENT")).unwrap();
-    let manifest = db.directory.path().join(current.trim_end());
+    let manifest = db.manifest();
     let flush = fs::read(&manifest).unwrap().len();
     db.put("synced", 10, Sync);
     db.assert_opens(&manifest, |torn| torn.extend_from_slice(&[9, 9, 9, 9, 90, 0, 1, 2]));
@@ -236,6 +344,10 @@ fn a_loss_is_accepted_only_once() {
     let copy = db.assert_refused(&db.wal(), |wal| wal[second].fill(7));
     assert!(matches!(RocksEngine::open_read_only(copy.path(), db.options.clone()), Err(Error::Corrupted { .. })));
     fs::write(copy.path().join(ACCEPT_LOSS), "").unwrap();
+    assert!(matches!(
+        RocksEngine::open_with(copy.path(), &db.options, OpenMode::default()),
+        Err(Error::Corrupted { .. })
+    ));
     for _ in 0..2 {
         let engine = RocksEngine::open(copy.path(), db.options.clone()).unwrap();
         assert_eq!([b"a", b"b", b"c"].map(|key| engine.get(Cf::Raft, key).unwrap().is_some()), [true, false, false]);

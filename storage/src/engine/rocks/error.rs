@@ -1,5 +1,6 @@
 //! Translates RocksDB's errors. Its C interface carries them as text, so the text decides.
 
+use std::io;
 use std::path::Path;
 
 use rocksdb::ErrorKind;
@@ -33,5 +34,16 @@ pub(super) fn from_open(path: &Path, error: rocksdb::Error) -> Error {
     match message.contains("No such file or directory") {
         true => Error::Corrupted { message: format!("a file is missing: {message}") },
         false => from_rocks(error),
+    }
+}
+
+/// The error of a file operation outside RocksDB.
+pub(super) fn from_io<'a>(action: &'a str, path: &'a Path) -> impl FnOnce(io::Error) -> Error + 'a {
+    move |error| {
+        let message = format!("cannot {action} {}: {error}", path.display());
+        match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::DiskFull { message },
+            _ => Error::Io { message },
+        }
     }
 }

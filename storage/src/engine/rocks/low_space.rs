@@ -15,7 +15,7 @@ use std::sync::{Arc, PoisonError};
 
 use super::error::from_rocks;
 use super::levels::{Levels, Table};
-use super::{RocksEngine, RocksOptions, open};
+use super::{Inner, OpenMode, RocksEngine, RocksOptions};
 use crate::{Cf, Cursor, Reader, Result};
 
 /// RocksDB's defaults for `target_file_size_base`, `max_bytes_for_level_base` and `max_compaction_bytes`.
@@ -47,7 +47,11 @@ impl RocksEngine {
     /// # Errors
     /// Those of [`RocksEngine::open`].
     pub fn open_within(path: &Path, options: &RocksOptions, may_write: &dyn Fn(u64) -> bool) -> Result<Self> {
-        let mut inner = open::open(path, options, true)?;
+        Self::open_with(path, options, OpenMode::unreplicated(path).within(may_write))
+    }
+
+    /// Takes a database that was opened without automatic compactions, and enables those that fit.
+    pub(super) fn resume_within(mut inner: Inner, may_write: MayWrite) -> Result<Self> {
         inner.reclaim.limits = [Limits { unit: None, is_paused: true }; Cf::COUNT].into();
         inner.reclaim.is_fitted = true.into();
         let engine = Self { inner: Arc::new(inner) };

@@ -7,6 +7,7 @@ mod cursor;
 mod error;
 mod expiry_filter;
 mod levels;
+mod lock;
 mod low_space;
 mod open;
 mod options;
@@ -27,12 +28,13 @@ use rocksdb::{ColumnFamily, DB, Range, ReadOptions, WriteOptions};
 
 pub use cursor::RocksCursor;
 pub use expiry_filter::Expiry;
+pub use open::OpenMode;
 pub use options::RocksOptions;
 pub use renew::{ReadablePairs, RocksRenewal, damaged_table};
 pub use snapshot::RocksSnapshot;
 pub use stats::MemoryUsage;
 pub use tables::RocksTableWriter;
-pub use wal::is_wal_corruption;
+pub use wal::{LostValue, is_wal_corruption, lost_value};
 
 use self::error::from_rocks;
 use crate::{Cf, Durability, Engine, Error, Modify, Reader, Result, WriteBatch};
@@ -58,6 +60,8 @@ struct Inner {
     default: &'static str,
     reclaim: reclaim::Reclaim,
     marks: wal::Marks,
+    /// The directory that a read-only `db` uses in place of `path`.
+    _view: Option<tempfile::TempDir>,
 }
 
 impl Inner {
@@ -76,10 +80,13 @@ impl Inner {
 impl RocksEngine {
     /// Opens the database in the folder `path`, creating both if they are missing.
     ///
+    /// It takes the file [`ACCEPT_LOSS`](super::folder::ACCEPT_LOSS) as consent to a loss. A member of a Raft group
+    /// should use [`RocksEngine::open_with`].
+    ///
     /// Errors: [`Error::Busy`] if another process has it open, [`Error::Corrupted`] if its files are damaged, [`Error::DiskFull`],
-    /// [`Error::Io`]. A database that cannot be opened is not changed.
+    /// [`Error::Io`]. A database that cannot be opened keeps all its synced data.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
-        open::open(path.as_ref(), &options, false).map(|inner| Self { inner: Arc::new(inner) })
+        Self::open_with(path.as_ref(), &options, OpenMode::unreplicated(path.as_ref()))
     }
 
     /// Opens the database in the folder `path` to look at it. Nothing is changed there, and writes fail.
@@ -87,7 +94,7 @@ impl RocksEngine {
     /// Errors: as [`RocksEngine::open`]; a folder without a database is an error, too. Whoever needs a state that holds still has to
     /// see to it that nobody writes: RocksDB lets a reader in while another process has the database open.
     pub fn open_read_only(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
-        open::open_read_only(path.as_ref(), &options).map(|inner| Self { inner: Arc::new(inner) })
+        Self::open_with(path.as_ref(), &options, OpenMode::unreplicated(path.as_ref()).read_only())
     }
 
     /// The folder of the database.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 use super::error::from_rocks;
-use super::{RocksEngine, RocksOptions, RocksTableWriter};
+use super::{RocksEngine, RocksOptions, RocksTableWriter, tables};
 use crate::{Cf, Cursor, Engine, Error, Reader, Result, TableWriter};
 
 /// What the tables are called.
@@ -88,6 +88,10 @@ impl RocksRenewal {
     /// # Errors
     /// Those of the disk.
     pub fn read(&self, cf: Cf, ranges: &[(Bytes, Bytes)]) -> Result<ReadablePairs> {
+        if let Err(Error::Corrupted { .. }) = self.engine.check_tables(NAME, cf) {
+            // An interrupted attempt may have left unfinished files.
+            tables::remove_family(&self.engine.inner, NAME, cf)?;
+        }
         let mut tables = self.engine.table_writer(NAME, cf)?;
         let mut damaged = Vec::new();
         for (position, (start, end)) in ranges.iter().enumerate() {
@@ -111,6 +115,8 @@ impl RocksRenewal {
     /// Those of the disk.
     pub fn replace(&mut self, cf: Cf) -> Result<()> {
         self.engine.check_tables(NAME, cf)?;
+        // Dropping a column family is durable at once, and must not overtake earlier writes.
+        self.engine.flush()?;
         let in_use = || Error::Engine { message: "cannot rebuild a column family: the database is in use".to_owned() };
         let inner = Arc::get_mut(&mut self.engine.inner).ok_or_else(in_use)?;
         let options = inner.options.column_family(cf, &inner.block_cache);
@@ -118,6 +124,6 @@ impl RocksRenewal {
         inner.db.drop_cf(name).map_err(from_rocks)?;
         inner.db.create_cf(name, &options).map_err(from_rocks)?;
         self.engine.ingest(NAME, &[cf])?;
-        self.engine.remove_tables(NAME)
+        tables::remove_family(&self.engine.inner, NAME, cf)
     }
 }

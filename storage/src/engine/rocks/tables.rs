@@ -7,15 +7,16 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
 use self_cell::self_cell;
 
-use super::error::from_rocks;
+use super::error::{from_io as io, from_rocks};
 use super::renew::damaged_table;
 use super::{Inner, RocksEngine};
+use crate::engine::durable;
 use crate::engine::tables::{Ascending, check_name, taken};
 use crate::{Cf, Engine, Error, Result, TableWriter};
 
@@ -102,15 +103,12 @@ impl TableWriter for RocksTableWriter {
             let size = fs::metadata(path).map_err(io("stat", path))?.len();
             sizes.push_str(&format!("{size}\n"));
         }
-        let path = list_path(&self.engine.inner, &self.name, self.cf);
-        let list = File::create(&path).and_then(|mut list| {
-            list.write_all(sizes.as_bytes())?;
-            list.sync_all()
-        });
-        list.map_err(io("write", &path))?;
+        // The list vouches for the files, so their names must be durable first.
         for path in [folder(&self.engine.inner), self.engine.inner.path.clone()] {
-            File::open(&path).and_then(|folder| folder.sync_all()).map_err(io("sync directory", &path))?;
+            durable::sync_dir(&path).map_err(io("sync directory", &path))?;
         }
+        let path = list_path(&self.engine.inner, &self.name, self.cf);
+        durable::replace_file(&path, sizes).map_err(io("write", &path))?;
         self.finished = true;
         remove(&open_path(&self.engine.inner, &self.name, self.cf))
     }
@@ -120,7 +118,7 @@ impl Drop for RocksTableWriter {
     fn drop(&mut self) {
         if !self.finished {
             // What cannot be removed now is there for the owner of the name to remove.
-            let _ = remove_files(&self.engine.inner, &prefix(&self.name, self.cf));
+            let _ = remove_family(&self.engine.inner, &self.name, self.cf);
         }
     }
 }
@@ -136,7 +134,15 @@ fn claim(inner: &Inner, name: &str, cf: Cf) -> Result<()> {
         remove(&open)?;
         return Err(taken(name, cf));
     }
-    Ok(())
+    // A power loss can bring back deleted files. They may be links to ingested ones, and must not be overwritten.
+    let is_leftover = |file: &&String| file.starts_with(&prefix(name, cf)) && file.ends_with(".sst");
+    files(&inner.path)?.iter().filter(is_leftover).try_for_each(|file| remove(&folder(inner).join(file)))
+}
+
+/// Makes durable what a killed process has left unsynced, before anything relies on it.
+pub(super) fn sync_directory(database: &Path) -> Result<()> {
+    let path = database.join(FOLDER);
+    if path.is_dir() { durable::sync_dir(&path).map_err(io("sync directory", &path)) } else { Ok(()) }
 }
 
 /// The finished table files of a name and column family.
@@ -150,6 +156,10 @@ pub(super) fn finished(inner: &Inner, name: &str, cf: Cf) -> Result<Vec<PathBuf>
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupted("missing")),
         sizes => sizes.map_err(io("read", &list))?,
     };
+    // Earlier releases wrote the list in place, so a crash could leave it short.
+    if table_path(inner, name, cf, sizes.lines().count()).exists() {
+        return Err(corrupted("incomplete"));
+    }
     let paths = sizes.lines().enumerate().map(|(number, size)| {
         let path = table_path(inner, name, cf, number);
         match fs::metadata(&path) {
@@ -198,6 +208,11 @@ pub(super) fn remove_tables(inner: &Inner, name: &str) -> Result<()> {
     remove_files(inner, &format!("{name}."))
 }
 
+/// Removes the table files of a name and column family.
+pub(super) fn remove_family(inner: &Inner, name: &str, cf: Cf) -> Result<()> {
+    remove_files(inner, &prefix(name, cf))
+}
+
 impl RocksEngine {
     /// The names of the tables beside the database in `path`, which may be in use; see [`Engine::table_names`].
     ///
@@ -236,12 +251,17 @@ pub(super) fn names(path: &Path) -> Result<Vec<String>> {
     Ok(names.into_iter().map(str::to_owned).collect())
 }
 
-/// The list goes first: without it there are no finished tables. The claim goes last: from then on the name is free.
+/// The lists go first, and durably: without them there are no finished tables. The claim goes last: from then on the
+/// name is free.
 fn remove_files(inner: &Inner, prefix: &str) -> Result<()> {
-    let mut files = files(&inner.path)?;
-    files.sort_by_key(|file| (!file.ends_with(".list"), file.ends_with(".open")));
-    let folder = folder(inner);
-    files.iter().filter(|file| file.starts_with(prefix)).try_for_each(|file| remove(&folder.join(file)))
+    let (folder, files) = (folder(inner), files(&inner.path)?.into_iter().filter(|file| file.starts_with(prefix)));
+    let (lists, mut others): (Vec<_>, Vec<_>) = files.partition(|file| file.ends_with(".list"));
+    if !lists.is_empty() {
+        lists.iter().try_for_each(|file| remove(&folder.join(file)))?;
+        sync_directory(&inner.path)?;
+    }
+    others.sort_by_key(|file| file.ends_with(".open"));
+    others.iter().try_for_each(|file| remove(&folder.join(file)))
 }
 
 /// The names of all files in the folder of tables. There may be no such folder.
@@ -279,15 +299,5 @@ fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         other => other.map_err(io("remove", path)),
-    }
-}
-
-fn io<'a>(what: &'a str, path: &'a Path) -> impl FnOnce(std::io::Error) -> Error + 'a {
-    move |error| {
-        let message = format!("cannot {what} {}: {error}", path.display());
-        match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::DiskFull { message },
-            _ => Error::Io { message },
-        }
     }
 }

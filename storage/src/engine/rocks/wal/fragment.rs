@@ -55,9 +55,13 @@ pub(super) fn is_padding(rest: &[u8]) -> bool {
     rest.len() < HEADER || (rest.len() < RECYCLABLE_HEADER && rest[LENGTH..HEADER] == [0; 3])
 }
 
-/// Whether RocksDB takes these bytes for preallocated space, and silently continues with the next block.
-pub(super) fn is_blank(bytes: &[u8]) -> bool {
-    matches!(bytes.get(LENGTH..HEADER), Some([0, 0, 0]))
+/// Whether a power loss explains the invalid fragment at `start`, in a file that is only appended to: the file ends
+/// within it, or its part of some sector is blank.
+pub(super) fn may_be_torn(block: &[u8], start: usize) -> bool {
+    let Some(&[low, high]) = block.get(start + LENGTH..start + TYPE) else { return true };
+    let end = start + HEADER + usize::from(u16::from_le_bytes([low, high]));
+    let is_blank = |sector: usize| block[sector.max(start)..block.len().min(sector + SECTOR)].iter().all(|it| *it == 0);
+    if end > block.len() { end <= BLOCK } else { (start - start % SECTOR..end).step_by(SECTOR).any(is_blank) }
 }
 
 /// Whether RocksDB takes these bytes for a recyclable header, valid or not.

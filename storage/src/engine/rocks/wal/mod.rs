@@ -1,124 +1,133 @@
-//! Distinguishes a corrupted write-ahead log (WAL) from one that a power loss has torn.
+//! Finds the longest gapless prefix of the write-ahead log (WAL), and checks that it has all synced writes.
 //!
-//! RocksDB replays a WAL up to its first invalid record, and then deletes it. That is right only if the rest was never
-//! synced. Valid records after the invalid one prove nothing, because unsynced pages reach the disk in any order. So
-//! every write ends with a [`Mark`](marks::Mark), and the WAL is corrupted if a mark after the end of the replay
+//! Unsynced data reaches the disk in any order, within a file and across files. RocksDB would replay past some of the
+//! resulting holes, and would silently drop synced writes after corruption. So before it opens the database:
 //!
-//! - says that a write which is not replayed had been synced, or
-//! - belongs to a synced write, and the replay ended at a single changed byte. A power loss takes whole sectors.
+//! 1. [`replay`] follows the sequence numbers through the live files. The prefix ends at the first number that neither
+//!    a valid record nor an ingestion in the [`manifest`] accounts for.
+//! 2. If a later [`Mark`](marks::Mark) or a flush proves that more was synced, the WAL is corrupted.
+//! 3. Otherwise a [`Plan`] cuts off the rest.
 //!
-//! The second rule covers the last synced write, for which no later mark can vouch.
-//!
-//! RocksDB skips a zeroed header, and overlooks a file that ends early. A torn WAL is truncated at such a hole, so that
-//! the recovered writes are a prefix.
-//!
-//! Owner: the thread that opens the database. Invariant: a corrupted WAL is not changed without [`ACCEPT_LOSS`].
+//! Owner: the thread that opens the database. Invariant: a corrupted WAL is not changed without the caller's consent.
 
 mod crc;
+mod encoding;
+mod files;
 mod fragment;
 mod manifest;
 mod marks;
+mod plan;
 mod replay;
 
 use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use self::encoding::Batch;
+use self::files::{CURRENT, FIRST_MANIFEST, Files, manifest_name, wal_name};
+use self::manifest::Manifest;
 pub(super) use self::marks::{MARK_BYTES, Marks};
-use self::replay::Replay;
-use crate::engine::folder::ACCEPT_LOSS;
+use self::plan::{Plan, Step};
+use self::replay::{Observer, Replay};
+use super::error::from_io;
 use crate::{Error, Result};
 
 const LOST_WRITES: &str = "has lost synced writes";
 
-/// Whether the message of an [`Error::Corrupted`] is about a write-ahead log, so that [`ACCEPT_LOSS`] applies.
+/// Whether the message of an [`Error::Corrupted`] is about a write-ahead log, so that
+/// [`OpenMode::accept_loss`](super::OpenMode::accept_loss) applies.
 pub fn is_wal_corruption(message: &str) -> bool {
     message.contains(LOST_WRITES)
 }
 
-/// Where a WAL ends that is corrupted, or has a hole.
-#[derive(PartialEq)]
-struct Fault {
-    file: PathBuf,
-    offset: u64,
-    is_corrupted: bool,
-    hangs_rocksdb: bool,
+/// What the lost part of a corrupted write-ahead log has last put under a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LostValue {
+    /// Nothing, or the log is not corrupted.
+    Unchanged,
+    /// This value.
+    Put(Vec<u8>),
+    /// The last put may be in a record that cannot be read.
+    Unknown,
 }
 
-/// Fails with [`Error::Corrupted`] if opening the database would drop synced writes, unless an operator accepts that.
-pub(super) fn check(database: &Path, is_read_only: bool) -> Result<()> {
-    // The database is not locked yet, and another process's writes may disturb one reading.
-    let first = find_fault(database);
-    if let Ok(None) = first {
-        return Ok(());
-    }
-    let Some(fault) = find_fault(database)? else { return Ok(()) };
-    if !fault.is_corrupted {
-        // A running writer has filled the hole before it writes what follows, so both readings cannot find the same.
-        let must_truncate = !is_read_only && first?.as_ref() == Some(&fault);
-        return if must_truncate { truncate(&fault.file, fault.offset) } else { Ok(()) };
-    }
-    let Fault { file, offset, hangs_rocksdb, .. } = fault;
-    if !database.join(ACCEPT_LOSS).exists() || (is_read_only && hangs_rocksdb) {
-        let message = format!("the write-ahead log {} {LOST_WRITES} at byte {offset}", file.display());
-        return Err(Error::Corrupted { message });
-    }
-    if is_read_only {
-        return Ok(());
-    }
-    // An interrupted attempt may have left a partial copy, or a shortened original.
-    let (copy, len) = (file.with_extension("corrupted"), |path: &Path| path.metadata().map_or(0, |it| it.len()));
-    if len(&copy) < len(&file) {
-        fs::copy(&file, &copy).and_then(|_| File::open(&copy)?.sync_all()).map_err(io_error(&copy))?;
-    }
-    truncate(&file, offset)
+/// Searches the writes that accepting a loss would discard for puts of `key`, in any column family. Changes no file.
+///
+/// # Errors
+/// The files cannot be read, or the MANIFEST is corrupted.
+pub fn lost_value(database: &Path, key: &[u8]) -> Result<LostValue> {
+    let mut value = LostValue::Unchanged;
+    let (_, loss) = inspect(database, &mut |batch| match batch.map(|batch: &Batch| batch.last_put(key)) {
+        None => value = LostValue::Unknown,
+        Some(Some(put)) => value = LostValue::Put(put.to_vec()),
+        Some(None) => {}
+    })?;
+    Ok(if loss.is_some() { value } else { LostValue::Unchanged })
 }
 
-/// Ends the file with a torn header at `offset`, which keeps RocksDB from continuing with the next file.
-fn truncate(file: &Path, offset: u64) -> Result<()> {
-    // The last byte of a full block would pass for padding.
-    let len = if (offset + 1).is_multiple_of(fragment::BLOCK as u64) { offset + 2 } else { offset + 1 };
-    let wal = File::options().write(true).open(file).map_err(io_error(file))?;
-    wal.set_len(len).and_then(|()| wal.sync_all()).map_err(io_error(file))
+/// Plans the recovery. Fails with [`Error::Corrupted`] if that would drop synced writes without consent.
+pub(super) fn check(database: &Path, accepts_loss: bool) -> Result<Plan> {
+    match inspect(database, &mut |_| ())? {
+        (_, Some(message)) if !accepts_loss => Err(Error::Corrupted { message }),
+        (plan, _) => Ok(plan),
+    }
 }
 
-fn find_fault(database: &Path) -> Result<Option<Fault>> {
-    let current = database.join("CURRENT");
-    if !current.is_file() {
-        return Ok(None);
+/// Returns the plan, and a description of the synced writes that it lacks.
+fn inspect(database: &Path, observer: Observer) -> Result<(Plan, Option<String>)> {
+    let mut plan = Plan::default();
+    let files = Files::list(database).map_err(from_io("read", database))?;
+    let Some(manifest) = read_manifest(database, &files, &mut plan)? else { return Ok((plan, None)) };
+    let path_of = |number| database.join(wal_name(number));
+    let mut replay = Replay::new(Marks::of(database), &manifest, observer);
+    for &number in files.wals.range(manifest.first_live..) {
+        let path = path_of(number);
+        File::open(&path).and_then(|file| replay.read_file(number, file)).map_err(from_io("read", &path))?;
     }
-    let name = fs::read(&current).map_err(io_error(&current))?;
-    let path = database.join(String::from_utf8_lossy(&name).trim_end());
-    if !path.is_file() {
-        return Ok(None); // RocksDB reports that
+    let outcome = replay.finish();
+    let must_exist = |number: u64| number < manifest.first_unsynced() || files::flush_syncs_names(database);
+    let mut named = manifest.files_after_flushes.range(manifest.first_live..).copied();
+    let missing = named.rfind(|number| !files.wals.contains(number) && must_exist(*number));
+    if missing.as_ref() > files.wals.last() {
+        observer(None);
     }
-    let first = manifest::first_live_file(&mut fs::read(&path).map_err(io_error(&path))?)
-        .ok_or_else(|| Error::Corrupted { message: format!("{} has an invalid record", path.display()) })?;
-    let path_of = |number: u64| database.join(format!("{number:06}.log"));
-    let mut replay = Replay::new(Marks::of(database));
-    for (number, path) in files_from(database, first).map_err(io_error(database))? {
-        let verdict = File::open(&path).and_then(|file| replay.read_file(number, file));
-        if let Some((number, offset)) = verdict.map_err(io_error(&path))? {
-            let file = path_of(number);
-            return Ok(Some(Fault { file, offset, is_corrupted: true, hangs_rocksdb: replay.hangs_rocksdb }));
+    let describe = |number, how: &str| format!("the write-ahead log {} {LOST_WRITES}{how}", path_of(number).display());
+    let loss = match (missing, outcome.corrupted_at) {
+        (Some(number), _) => Some(describe(number, ": the file is missing")),
+        (None, Some((number, at))) => Some(describe(number, &format!(" at byte {at}, or an adjacent file is missing"))),
+        (None, None) => None,
+    };
+    // Newest first, so that a hole stays visible for as long as records follow it.
+    for (number, len) in outcome.cuts.into_iter().rev() {
+        plan.steps.extend(loss.is_some().then(|| Step::Preserve(wal_name(number))));
+        plan.steps.push(Step::Truncate(wal_name(number), len));
+    }
+    Ok((plan, loss))
+}
+
+/// `None` if the database is yet to be created.
+fn read_manifest(database: &Path, files: &Files, plan: &mut Plan) -> Result<Option<Manifest>> {
+    let corrupted = |name: &str, how| Error::Corrupted { message: format!("{} {how}", database.join(name).display()) };
+    let is_new = files.wals.is_empty() && files.tables.is_empty();
+    let number = match files.current {
+        None if is_new => return Ok(None),
+        // RocksDB would begin to create a new database over this one.
+        None => return Err(corrupted(CURRENT, "is missing or invalid")),
+        Some(number) if files.manifests.contains(&number) => number,
+        Some(FIRST_MANIFEST) if is_new => {
+            plan.steps.push(Step::RemoveCurrent);
+            return Ok(None);
         }
-    }
-    let Some((number, offset)) = replay.hole else { return Ok(None) };
-    Ok(Some(Fault { file: path_of(number), offset, is_corrupted: false, hangs_rocksdb: false }))
-}
-
-/// The WAL files with at least this number, oldest first.
-fn files_from(database: &Path, first: u64) -> io::Result<Vec<(u64, PathBuf)>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(database)? {
-        let entry = entry?;
-        let number = entry.file_name().to_str().and_then(|name| name.strip_suffix(".log")?.parse::<u64>().ok());
-        files.extend(number.filter(|number| *number >= first).map(|number| (number, entry.path())));
-    }
-    files.sort();
-    Ok(files)
-}
-
-fn io_error(path: &Path) -> impl FnOnce(io::Error) -> Error {
-    move |error| Error::Io { message: format!("cannot check {}: {error}", path.display()) }
+        Some(lost) => {
+            let number = files.manifest_before(lost).ok_or_else(|| corrupted(&manifest_name(lost), "is missing"))?;
+            plan.steps.push(Step::SetCurrent(number));
+            number
+        }
+    };
+    let name = manifest_name(number);
+    let path = database.join(&name);
+    let manifest = Manifest::parse(number, &mut fs::read(&path).map_err(from_io("read", &path))?);
+    let manifest = manifest.ok_or_else(|| corrupted(&name, "has an invalid record"))?;
+    plan.steps.extend(manifest.torn_at.map(|len| Step::Truncate(name, len)));
+    Ok(Some(manifest))
 }

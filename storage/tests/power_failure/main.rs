@@ -1,9 +1,16 @@
-//! What a power failure leaves of a database whose file system makes the end of a file durable late.
+//! What a power failure leaves of a database: random states in `seeded`, and a directed one here.
 //!
 //! RocksDB cuts a log file to its length when it goes on to the next one. Some file systems (btrfs) may forget that in a power failure although all
 //! that was written later was synced: the file has its old end again. If the file was in use before, there are old records behind the new ones.
 
 #![cfg(feature = "rocksdb")]
+
+#[cfg(not(core_only))]
+#[cfg(target_os = "linux")]
+mod seeded;
+#[cfg(not(core_only))]
+#[cfg(target_os = "linux")]
+mod volatile_disk;
 
 use std::fs;
 use std::path::{Path, PathBuf};
