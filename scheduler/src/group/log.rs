@@ -29,7 +29,7 @@ use crate::state::{self, Cluster, Options};
 const IDENTITY: &[u8] = b"identity";
 const BALLOT: &[u8] = b"ballot";
 const TRUNCATED: &[u8] = b"truncated";
-const APPLIED: &[u8] = b"applied";
+pub(crate) const APPLIED: &[u8] = b"applied";
 const ENTRIES: &[u8] = b"entry/";
 /// The log of a founder begins behind this index and term: what a newcomer has to know of the time before comes with a snapshot.
 const BEGINNING: u64 = 1;
@@ -43,6 +43,15 @@ pub struct Identity {
     /// The member; never 0, and never used again by a member with another disk.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
+}
+
+#[cfg(all(feature = "shell", feature = "rocksdb"))]
+impl Identity {
+    /// Whether this value of the key [`APPLIED`] names no other voter or learner.
+    pub(crate) fn is_alone_in(&self, applied: &[u8]) -> bool {
+        let alone = ConfState { voters: vec![self.member_id], ..ConfState::default() };
+        Applied::decode(applied).is_ok_and(|applied| applied.members == Some(alone))
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

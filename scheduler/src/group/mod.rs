@@ -33,6 +33,8 @@ pub(crate) mod transfer;
 
 pub use engine::{Proposer, Replicated, not_leading};
 pub use joining::{Progress, Refused};
+#[cfg(all(feature = "shell", feature = "rocksdb"))]
+pub(crate) use log::APPLIED;
 pub use log::{Identity, found, has_state, identity, join};
 pub use member::{Member, Position, View};
 pub use settings::{ELECTION_TICKS, LEASE_MS, TICK_MS};
