@@ -10,15 +10,18 @@
 //! - anything else: not ours or not whole. It is refused, and nothing in it is changed.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use storage::engine::folder::has_log;
-use storage::{Cf, RocksEngine, RocksOptions};
+use storage::engine::durable;
+use storage::engine::folder::{ACCEPT_LOSS, has_log};
+use storage::engine::rocks::{LostValue, OpenMode, lost_value};
+use storage::{Cf, Reader, RocksEngine, RocksOptions};
 
 use super::error::{Error, Result};
 use super::replica::CORRUPTION_REMEDY;
+use crate::group;
 
 const LABEL: &str = "scheduler.toml";
 /// The next one, before it takes the other's place.
@@ -80,7 +83,7 @@ impl DataDir {
     fn open_or_create(path: &Path, state: State) -> Result<Self> {
         let at = |reason: String| Error::DataDir { path: path.to_owned(), reason };
         let io = |error: io::Error| at(error.to_string());
-        fs::create_dir_all(path).map_err(|error| match error.kind() {
+        durable::create_dir_all(path).map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => at("it is a file, or a link to a directory that does not exist".to_owned()),
             _ => io(error),
         })?;
@@ -92,12 +95,13 @@ impl DataDir {
             // Nobody was served from what is there, and it may be half of a state.
             Some(label) if state == State::Recovering && label.state != State::Ready => {
                 let database = path.join(DATABASE);
-                if database.exists() {
-                    drop(open_database(path)?);
-                    fs::remove_dir_all(&database).map_err(io)?;
+                // Other errors do not matter: a crash may have interrupted the deletion below.
+                if let Err(error @ storage::Error::Busy { .. }) = RocksEngine::open(&database, options()) {
+                    return Err(open_error(path, error));
                 }
                 let label = Label { state, ..label };
                 write_label(path, &label).map_err(io)?;
+                durable::remove_dir_all(&database).map_err(io)?;
                 label
             }
             Some(label) => label,
@@ -159,14 +163,44 @@ impl DataDir {
 }
 
 fn open_database(path: &Path) -> Result<RocksEngine> {
-    let at = |reason: String| Error::DataDir { path: path.to_owned(), reason };
-    RocksEngine::open(path.join(DATABASE), options()).map_err(|error| match error {
+    let database = path.join(DATABASE);
+    let consent = database.join(ACCEPT_LOSS);
+    let accepts_loss = consent.exists();
+    if accepts_loss && !is_sole_member(&database).map_err(|error| open_error(path, error))? {
+        let reason = format!(
+            "{ACCEPT_LOSS} is refused, because this scheduler may have peers, which could lose acknowledged writes \
+             too. Nothing was changed. Delete {}, and start it again. If it then reports corruption: \
+             {CORRUPTION_REMEDY}",
+            consent.display()
+        );
+        return Err(Error::DataDir { path: path.to_owned(), reason });
+    }
+    let mode = OpenMode::default().accept_loss(accepts_loss);
+    RocksEngine::open_with(&database, &options(), mode).map_err(|error| open_error(path, error))
+}
+
+/// Whether the scheduler is alone both with and without its lost writes, which may have added peers. Changes no file.
+fn is_sole_member(database: &Path) -> storage::Result<bool> {
+    let intact = RocksEngine::open_with(database, &options(), OpenMode::default().read_only().accept_loss(true))?;
+    let Some(applied) = intact.get(Cf::Raft, group::APPLIED)? else { return Ok(false) };
+    let Some(identity) = group::identity(&intact)? else { return Ok(false) };
+    let stays_alone = match lost_value(database, group::APPLIED)? {
+        LostValue::Unchanged => true,
+        LostValue::Put(applied) => identity.is_alone_in(&applied),
+        _ => false,
+    };
+    Ok(identity.is_alone_in(&applied) && stays_alone)
+}
+
+fn open_error(path: &Path, error: storage::Error) -> Error {
+    let reason = match error {
         storage::Error::Busy { .. } => {
-            at("it is in use by another process: stop that process or choose another with --data-dir".into())
+            "it is in use by another process: stop that process or choose another with --data-dir".into()
         }
-        storage::Error::Corrupted { .. } => at(format!("{error}. {CORRUPTION_REMEDY}")),
-        error => at(error.to_string()),
-    })
+        storage::Error::Corrupted { .. } => format!("{error}. {CORRUPTION_REMEDY}"),
+        error => error.to_string(),
+    };
+    Error::DataDir { path: path.to_owned(), reason }
 }
 
 /// The state is a few megabytes at most; little memory is enough.
@@ -226,12 +260,7 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
 /// Replaces the label in one step: a crash leaves the old one or the new one.
 fn write_label(path: &Path, label: &Label) -> io::Result<()> {
     let text = toml::to_string(label).map_err(io::Error::other)?;
-    let temporary = path.join(NEW_LABEL);
-    let mut file = fs::File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temporary, path.join(LABEL))?;
-    fs::File::open(path)?.sync_all()
+    durable::replace_file(&path.join(LABEL), text)
 }
 
 #[cfg(test)]
@@ -298,6 +327,49 @@ mod tests {
         let refusal = DataDir::open(tmp.path()).err().expect("a synced write is lost").to_string();
         assert!(refusal.contains(wal.to_str().unwrap()) && refusal.contains("--join"), "{refusal}");
         assert!(fs::read(&wal).unwrap() == bytes);
+    }
+
+    #[test]
+    fn only_a_sole_member_accepts_a_loss() {
+        use prost::encoding::message;
+        use raft_core::eraftpb::ConfState;
+        use storage::{Durability, Engine, WriteBatch};
+
+        // The peers before the corrupted record, in it, and after it.
+        for (before, within, after, is_accepted) in [
+            (vec![], vec![], Some(vec![]), true),
+            (vec![2, 3], vec![2, 3], Some(vec![2, 3]), false),
+            (vec![], vec![], Some(vec![2]), false),
+            (vec![], vec![2], None, false),
+        ] {
+            let tmp = tempfile::tempdir().unwrap();
+            let (database, engine) = (tmp.path().join(DATABASE), DataDir::open(tmp.path()).unwrap().engine);
+            group::join(&engine, group::Identity { cluster_id: 7, member_id: 1 }).unwrap();
+            for (value, peers) in [("before", Some(before)), ("within", Some(within)), ("after", after)] {
+                let (mut batch, mut applied) = (WriteBatch::new(), Vec::new());
+                batch.put(Cf::Default, "k", value);
+                if let Some(learners) = peers {
+                    message::encode(2, &ConfState { voters: vec![1], learners, ..Default::default() }, &mut applied);
+                    batch.put(Cf::Raft, group::APPLIED, applied);
+                }
+                engine.write(batch, Durability::Sync).unwrap();
+            }
+            drop(engine);
+            let files = || fs::read_dir(&database).unwrap().map(|file| file.unwrap().path());
+            let wal = files().filter(|file| file.extension().is_some_and(|end| end == "log")).max().unwrap();
+            let mut bytes = fs::read(&wal).unwrap();
+            let at = bytes.windows(6).position(|found| found == b"within").unwrap();
+            bytes[at..at + 6].fill(0);
+            fs::write(&wal, bytes).unwrap();
+            fs::write(database.join(ACCEPT_LOSS), "").unwrap();
+            let contents = || files().map(|file| (fs::read(&file).unwrap(), file)).collect::<Vec<_>>();
+            let (unchanged, opened) = (contents(), DataDir::open(tmp.path()).map_err(|error| error.to_string()));
+            assert_eq!(opened.is_ok(), is_accepted, "{:?}", opened.err());
+            match opened {
+                Ok(dir) => assert_eq!(dir.engine.get(Cf::Default, b"k").unwrap().unwrap(), "before"),
+                Err(text) => assert!(text.contains("peers") && text.contains("--join") && contents() == unchanged),
+            }
+        }
     }
 
     #[test]
