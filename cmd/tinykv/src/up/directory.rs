@@ -47,7 +47,12 @@ impl Directory {
         if !path.exists() {
             // A busy port must leave no directory behind.
             Layout::plan(None, stores, port, is_free).map_err(Error::Usage)?;
+            let absolute = std::path::absolute(path).map_err(failed)?;
+            let created = absolute.ancestors().take_while(|ancestor| !ancestor.exists()).count();
             fs::create_dir_all(path).map_err(failed)?;
+            // A new directory survives a power loss only once its parent is synced.
+            let mut parents = absolute.ancestors().skip(1).take(created);
+            parents.try_for_each(|parent| File::open(parent)?.sync_all()).map_err(failed)?;
         }
         let lock = File::open(path).map_err(failed)?;
         match lock.try_lock() {
