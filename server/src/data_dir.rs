@@ -18,11 +18,12 @@
 //! ([`storage::engine::folder`]). A folder that is refused is left as it was.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
-use storage::engine::folder::has_log;
+use storage::engine::durable;
+use storage::engine::folder::{ACCEPT_LOSS, has_log};
 
 use crate::{Error, Result};
 
@@ -89,7 +90,7 @@ impl DataDir {
     /// folder at all or lacks an engine, [`Error::Io`] if the file system refuses. The folder is unchanged in all cases.
     pub fn open(path: &Path, kind: Kind) -> Result<Self> {
         check(path, kind)?;
-        fs::create_dir_all(path).map_err(Error::io("create the data directory", path))?;
+        durable::create_dir_all(path).map_err(Error::io("create the data directory", path))?;
         let lock_path = path.join("LOCK");
         let lock = OpenOptions::new()
             .create(true)
@@ -164,15 +165,7 @@ impl DataDir {
 /// [`Error::Io`] if the file system refuses.
 pub(crate) fn replace_file(folder: &Path, name: &str, text: &str) -> Result<()> {
     let path = folder.join(name);
-    let temporary = folder.join(format!("{name}.new"));
-    let write = || -> io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(folder)?.sync_all()
-    };
-    write().map_err(Error::io("write", &path))
+    durable::replace_file(&path, text).map_err(Error::io("write", &path))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,7 +240,8 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
                      the remaining data is unusable: start with an empty directory to join as a new store"
                 ));
             }
-            if !has_log(&path.join(engine)).map_err(Error::io("read", path))? {
+            let is_loss_accepted = kind == Kind::Standalone && path.join(engine).join(ACCEPT_LOSS).exists();
+            if !is_loss_accepted && !has_log(&path.join(engine)).map_err(Error::io("read", path))? {
                 return refuse(format!(
                     "the `*.log` files of the engine `{engine}` are missing or empty. They are write-ahead logs and \
                      hold the latest writes: restore them. If they are lost, so are writes that this store has \
@@ -273,7 +267,7 @@ fn without_log(state: State) -> String {
              as a new store"
         ),
         // Nobody else has a copy.
-        _ => "to continue without them, delete kv/PRIMED and create an empty file kv/1.log".to_owned(),
+        _ => format!("to continue without them, create the file kv/{ACCEPT_LOSS}"),
     }
 }
 

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use raftstore::snapshot::{DurableFile, SnapshotDir};
+use storage::engine::durable;
 
 use crate::{Error, Result};
 
@@ -22,7 +23,7 @@ impl SnapshotFolder {
     /// # Errors
     /// [`Error::Io`] if it cannot be made.
     pub fn open(path: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&path).map_err(Error::io("create the snapshot directory", &path))?;
+        durable::create_dir_all(&path).map_err(Error::io("create the snapshot directory", &path))?;
         Ok(Self { path })
     }
 
@@ -70,7 +71,7 @@ impl SnapshotDir for SnapshotFolder {
     }
 
     fn sync(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        durable::sync_dir(&self.path)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {

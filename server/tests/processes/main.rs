@@ -18,6 +18,7 @@
 //! | `availability` | the loss of a leader, an orderly stop, a scheduler that is away |
 //! | `reads` | reads under a lease, and a leader that sleeps through the end of its own |
 //! | `crash` | rounds of SIGKILL under load: nothing acknowledged is lost, and the stores agree |
+//! | `power_loss` | data directories, marker files and received snapshots after simulated power losses |
 //! | `damaged_tables` | a table file that goes bad on the disk of one store |
 //! | `damaged_log` | the same for the Raft log |
 //! | `silent_connections` | more connections than a process may have files |
@@ -92,6 +93,8 @@ mod official_client;
 mod operations;
 mod own_client;
 mod partitions;
+#[cfg(target_os = "linux")]
+mod power_loss;
 mod reads;
 mod region_check;
 mod released;
