@@ -335,6 +335,10 @@ fn a_flipped_length_in_the_manifest_is_not_its_end() {
     db.assert_opens(&manifest, |torn| torn.extend_from_slice(&[9, 9, 9, 9, 90, 0, 1, 2]));
     db.engine.flush().unwrap();
     db.assert_refused(&manifest, |bytes| bytes[flush + 5] ^= 0xFF);
+    // This looks torn, but the flush has deleted the WAL file that the rest needs.
+    let (flushed, copy) = ("000004.log", db.damaged(&manifest, |bytes| bytes[flush..].fill(0)));
+    storage::engine::durable::remove_file(&copy.path().join(flushed)).unwrap();
+    assert!(RocksEngine::open(copy.path(), db.options.clone()).is_err_and(|error| error.to_string().contains(flushed)));
 }
 
 #[test]

@@ -5,6 +5,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use super::manifest::Manifest;
+
 pub(super) const CURRENT: &str = "CURRENT";
 /// CURRENT names this MANIFEST only while the database is being created.
 pub(super) const FIRST_MANIFEST: u64 = 1;
@@ -42,6 +44,19 @@ impl Files {
         })
     }
 
+    /// The newest live WAL file that is missing, although its name was durable.
+    pub(super) fn missing_wal(&self, manifest: &Manifest, database: &Path) -> Option<u64> {
+        let Manifest { first_live, number, .. } = *manifest;
+        // An open creates a WAL file, its MANIFEST, and then an OPTIONS file, for which it syncs the directory.
+        let oldest = match first_live > number {
+            true => Some(first_live),
+            false if self.wals.range(first_live..number).next().is_some() => None,
+            false => (self.options.last() > Some(&number)).then_some(number.saturating_sub(1)),
+        };
+        let mut live = oldest.into_iter().chain(manifest.files_after_flushes.range(first_live..).copied());
+        live.rfind(|file| !self.wals.contains(file) && (*file < manifest.first_unsynced() || syncs_names(database)))
+    }
+
     /// The MANIFEST that is still valid if a power loss has interrupted the open that created `missing`.
     ///
     /// RocksDB updates CURRENT before the name of the new MANIFEST is durable. It then writes an OPTIONS file, and
@@ -58,8 +73,8 @@ fn number(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
     name.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok()
 }
 
-/// Whether a flush makes the name of the newest WAL file durable. RocksDB omits that directory sync on Btrfs.
-pub(super) fn flush_syncs_names(database: &Path) -> bool {
+/// Whether RocksDB syncs the directory, and so the names of unsynced files. On Btrfs it does not.
+fn syncs_names(database: &Path) -> bool {
     let path = database.canonicalize().unwrap_or_default();
     let table = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let mounts = table.lines().filter_map(|line| {

@@ -85,9 +85,7 @@ fn inspect(database: &Path, observer: Observer) -> Result<(Plan, Option<String>)
         File::open(&path).and_then(|file| replay.read_file(number, file)).map_err(from_io("read", &path))?;
     }
     let outcome = replay.finish();
-    let must_exist = |number: u64| number < manifest.first_unsynced() || files::flush_syncs_names(database);
-    let mut named = manifest.files_after_flushes.range(manifest.first_live..).copied();
-    let missing = named.rfind(|number| !files.wals.contains(number) && must_exist(*number));
+    let missing = files.missing_wal(&manifest, database);
     if missing.as_ref() > files.wals.last() {
         observer(None);
     }

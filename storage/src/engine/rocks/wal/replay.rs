@@ -86,9 +86,9 @@ impl<'a> Replay<'a> {
     /// Reads the next file.
     pub(super) fn read_file(&mut self, number: u64, mut file: impl Read) -> io::Result<()> {
         self.file = FileState { number, ..FileState::default() };
+        // If the oldest file is missing, no later one continues the replay.
         let Manifest { first_live, number: manifest, .. } = *self.manifest;
         if self.replayed.is_none() && first_live > manifest && first_live < number.min(self.manifest.first_unsynced()) {
-            // The oldest file is missing.
             (self.end, self.is_corrupted) = (Some((first_live, 0)), true);
         }
         self.replayed.get_or_insert((number, 0));
