@@ -5,6 +5,7 @@
 //! conformance tests, so code that is generic over [`Engine`] behaves the same on either.
 
 pub mod batch;
+pub mod durable;
 pub mod folder;
 pub mod mem;
 #[cfg(feature = "rocksdb")]
