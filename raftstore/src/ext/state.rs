@@ -98,6 +98,8 @@ pub(crate) struct MetaExtensions {
     pub(super) merge_targets: BTreeMap<u64, u64>,
     /// The frozen regions that a snapshot absorbs, with the id of its region. They are no longer in the map.
     pub(super) absorbed: BTreeMap<u64, (Arc<Region>, u64)>,
+    #[cfg(not(core_only))]
+    pub(super) salvage: super::recovery::salvage::Salvage,
 }
 
 impl MetaExtensions {

@@ -23,6 +23,8 @@ mod interleavings;
 mod lease;
 mod locks;
 mod log_gc;
+#[cfg(not(core_only))]
+mod lost_logs;
 mod lost_majority;
 mod merge;
 mod merge_lagging;

@@ -51,6 +51,8 @@ pub(crate) fn on_tombstone_loaded<E: Engine>(
 
 /// All `regions` are loaded, and the store does not serve yet.
 pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<Region>>) -> Result<()> {
+    #[cfg(not(core_only))]
+    crate::ext::recovery::salvage::load(context, &regions)?;
     context.metrics.sets_aside.add(quarantine::names(&context.engines.kv)?.len() as u64);
     quarantine::move_ranges(&context.engines.kv, &gaps(regions), &context.metrics, &context.logger)
 }
@@ -90,6 +92,8 @@ pub(crate) fn after_store_tick<E: Engine>(
         store.query_unavailable(router);
         store.ext.neighbours.set_members(router.meta().lock().stores());
     }
+    #[cfg(not(core_only))]
+    store.tick_salvage(router, was_heartbeat_due, messages);
     let contact = store.ext.prober.tick(store.ticks, &*store.scheduler);
     store.ext.neighbours.set_contact(store.store_id, contact, router);
     messages.extend(store.ext.neighbours.tick(store.ticks, router));
@@ -102,8 +106,12 @@ pub(crate) fn on_store_message<E: Engine>(
     store: &mut StoreMachine,
     message: StoreMessage,
     router: &Router<E>,
-    context: &PeerContext<E>,
+    context: &Arc<PeerContext<E>>,
 ) -> Result<ControlFlow<Option<RaftMessage>, Box<RaftMessage>>> {
+    #[cfg(not(core_only))]
+    if store.on_salvage_message(&message, router, context)? {
+        return Ok(ControlFlow::Break(None));
+    }
     match message {
         StoreMessage::Raft(message) if is_liveness_ping(&message) => {
             store.ext.neighbours.hear(&message, store.ticks, router)
@@ -130,6 +138,10 @@ pub(crate) fn before_create_peer<E: Engine>(
     if let Some(old) = record.take_if(|record| unavailable::is_unavailable(Some(record))) {
         let to = message.to_peer.filter(|to| to.store_id == context.store_id).map_or(0, |to| to.id);
         if !unavailable::is_replaced_by(&old, context.store_id, to) {
+            #[cfg(not(core_only))]
+            if let Some(prompt) = meta.ext.salvage.prompt(message, context.store_id) {
+                return Ok(ControlFlow::Break(Some(prompt)));
+            }
             context.metrics.messages_dropped.inc();
             return Ok(ControlFlow::Break(None));
         }

@@ -10,7 +10,8 @@
 //! region lists: it may not have registered with a new scheduler yet.
 //!
 //! A member on a live store may have no replica, because it was removed or its store has missed the region's split. It
-//! counts as lost, and only the next leader knows that it must be removed.
+//! counts as lost, and only the next leader knows that it must be removed. So does an unavailable replica that yields
+//! with an operator's consent (`salvage.rs`); then no store needs to be removed.
 //!
 //! A peer that has missed a split does not continue, because other regions may serve some of its keys. When a snapshot
 //! takes those keys from it, they are quarantined.
@@ -18,10 +19,7 @@
 //! Merges, flashbacks and assignments raise the version without taking keys from the region. A peer that has missed
 //! only those continues, and its leader raises the version, because the scheduler and clients ignore an older one.
 
-use std::{
-    collections::BTreeSet,
-    hash::{DefaultHasher, Hash, Hasher},
-};
+use std::collections::BTreeSet;
 
 use proto::{
     eraftpb::{ConfChangeType, Message, MessageType},
@@ -34,7 +32,7 @@ use raft_core::quorum::VoteResult;
 use slog::{error, info};
 use storage::Engine;
 
-use super::losses_known;
+use super::{losses_known, replica_query};
 use crate::{
     env::KnownRegion,
     ext::{keyspace, merge},
@@ -62,6 +60,10 @@ pub(crate) struct Losses {
     confirmed: Option<(u64, Vec<u64>)>,
     /// The scheduler's record of the region, if its version is higher than this peer's.
     newer: Option<Box<Region>>,
+    /// Whether some message has claimed that a member yields. Only a response to a query proves it.
+    is_prompted: bool,
+    /// Whether an operator has given up a member, by removing its store or letting it yield.
+    has_consent: bool,
 }
 
 impl Losses {
@@ -90,25 +92,15 @@ impl<E: Engine> Peer<E> {
         // A store that did not respond may have hung since the loss was first confirmed.
         let confirmed = self.ext.losses.confirmed.take().filter(|_| self.ext.losses.silent.is_empty());
         let (stores, queried_at) = (known.removed_stores.clone(), self.ticks.now());
-        let losses = Losses { stores, gone: Vec::new(), silent, queried_at, confirmed, newer };
-        if is_outdated || !members.any(|store_id| is_lost(&store_id)) {
+        let (is_prompted, has_consent) = (self.ext.losses.is_prompted, members.any(|store_id| is_lost(&store_id)));
+        let losses =
+            Losses { stores, gone: Vec::new(), silent, queried_at, confirmed, newer, is_prompted, has_consent };
+        if is_outdated || !(has_consent || is_prompted) {
             return;
         }
         info!(self.logger, "some replicas are lost; querying all stores for newer ones"; "stores" => ?Vec::from_iter(&losses.silent));
-        effects.messages.extend(losses.silent.iter().map(|store_id| RaftMessage {
-            from_peer: Some(self.peer),
-            to_peer: Some(Member { store_id: *store_id, ..Default::default() }),
-            region_epoch: self.region.region_epoch,
-            start_key: self.region.start_key.clone(),
-            end_key: self.region.end_key.clone(),
-            extra_msg: Some(ExtraMessage {
-                r#type: ExtraMessageType::MsgReplicaRequest as i32,
-                index: self.region.id,
-                question: self.nonce(*store_id, queried_at),
-                ..Default::default()
-            }),
-            ..Default::default()
-        }));
+        let query = |id: &u64| replica_query::request(&self.region, self.peer, *id, self.nonce(*id, queried_at));
+        effects.messages.extend(losses.silent.iter().map(query));
         self.ext.losses = losses;
         self.recover_if_all_responded();
     }
@@ -134,15 +126,14 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// The nonce that a store must repeat in its response. Not even a store queried at the same tick can guess it.
     fn nonce(&self, store_id: u64, tick: u64) -> u64 {
-        let mut number = DefaultHasher::new();
-        (self.context.config.seed, self.region.id, store_id, tick).hash(&mut number);
-        number.finish()
+        replica_query::nonce(self.context.config.seed, self.region.id, store_id, tick)
     }
 
     /// A store has said which state of the region it has, if any.
     pub(crate) fn on_replica_response(&mut self, store_id: u64, response: &ExtraMessage) {
+        let yields = response.wait_data && response.region_epoch.is_none();
+        self.ext.losses.is_prompted |= yields;
         if response.question != self.nonce(store_id, self.ext.losses.queried_at) {
             return;
         }
@@ -153,6 +144,7 @@ impl<E: Engine> Peer<E> {
         if self.ext.losses.silent.remove(&store_id) {
             let gone = peer_on_store(&self.region, store_id).filter(|_| theirs.is_none());
             self.ext.losses.gone.extend(gone.map(|member| member.id));
+            self.ext.losses.has_consent |= yields && gone.is_some();
             self.recover_if_all_responded();
         }
     }
@@ -162,7 +154,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         // A region with a leader has a majority, whatever the stores report.
-        if !self.is_leader_missing() {
+        if !self.is_leader_missing() || !self.ext.losses.has_consent {
             self.ext.losses.confirmed = None;
             return;
         }

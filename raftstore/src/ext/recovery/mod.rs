@@ -4,11 +4,15 @@
 //! |---|---|
 //! | A replica's data is corrupted | `corruption`, `unavailable`, [`repair`] |
 //! | A store has lost its Raft log | `new_log` |
+//! | Other stores may have the same damage | [`clearance`] |
+//! | Most replicas have lost their logs | `salvage` |
 //! | A region has lost its majority | `lost_majority`, `replica_query`, `split` |
 //! | Data that is about to be deleted may have no other copy | `last_copies`, [`quarantine`] |
 //! | The scheduler has lost its state | [`scheduler`], `split` |
 //! | Two processes run on copies of one store | `sole_voter` |
 
+#[cfg(not(core_only))]
+pub mod clearance;
 pub(super) mod corruption;
 mod last_copies;
 pub(super) mod lost_majority;
@@ -17,6 +21,8 @@ pub mod quarantine;
 #[cfg(not(core_only))]
 pub mod repair;
 pub(super) mod replica_query;
+#[cfg(not(core_only))]
+pub(super) mod salvage;
 #[cfg(not(core_only))]
 pub mod scheduler;
 mod sole_voter;

@@ -1,10 +1,7 @@
 //! Begins a new Raft log on a store that has lost its log, and with it votes and acknowledged entries.
 //!
-//! | A region's other replicas | The replica on this store |
-//! |---|---|
-//! | form a quorum | becomes unavailable, and is replaced ([`super::unavailable`]) |
-//! | do not exist | continues from its applied state, if an operator accepts the loss ([`super::repair`]) |
-//! | exist, but form no quorum | is needed and must not vote, so the store does not start |
+//! A region's only replica continues from its applied state. Every other replica becomes
+//! [unavailable](super::unavailable). Neither can be undone, so the driver first needs a clearance (`clearance.rs`).
 //!
 //! Owner: the start-up code, before the store runs. Invariant (WRITE-ORDER): the new log gets the store's
 //! identity last, so no store starts in between. After a crash the work is repeated with an empty Raft engine.
@@ -23,11 +20,11 @@ use crate::{
     env::Engines,
     error::{Error, Result},
     keys,
-    records::{applied_to, decode, put_apply_state, put_region, read, region_states},
+    records::{applied_to, decode, put_apply_state, put_region, read, region_state, region_states},
     region::has_quorum_without,
 };
 
-/// Can this store begin a new log?
+/// Checks that the other members of each region would form a quorum. They may have lost their logs too.
 ///
 /// # Errors
 /// [`Error::Corrupted`] with the region that needs the old one; those of the engine.
@@ -40,7 +37,16 @@ pub fn check_new_log<E: Engine>(kv: &E) -> Result<()> {
 /// # Errors
 /// As [`check_new_log`]; those of the engines.
 pub fn begin_new_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
-    let (replaceable, alone) = sort(&engines.kv)?;
+    check_new_log(&engines.kv)?;
+    discard_log(engines)
+}
+
+/// Begins a new log in an empty Raft engine, even if a region has no quorum without this store.
+///
+/// # Errors
+/// Those of the engines.
+pub fn discard_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
+    let (replaceable, alone) = partition(&engines.kv)?;
     let (mut raft, mut kv) = (WriteBatch::new(), WriteBatch::new());
     let ident = engines.kv.get(Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
     raft.put(Cf::Default, keys::STORE_IDENT, ident);
@@ -48,15 +54,24 @@ pub fn begin_new_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
     for region in &alone {
         let apply: RaftApplyState = read(&engines.kv, Cf::Raft, &keys::apply_state(region.id))?.unwrap_or_default();
         let (index, term) = (apply.applied_index, apply.truncated_state.unwrap_or_default().term + TERMS_AHEAD);
-        let state = RaftLocalState { hard_state: Some(HardState { term, vote: 0, commit: index }), last_index: index };
-        raft.put(Cf::Default, keys::raft_state(region.id), state.encode_to_vec());
-        put_apply_state(&mut kv, region.id, &applied_to(index, term));
+        put_empty_log(&mut raft, &mut kv, region.id, index, term);
     }
     for region in &replaceable {
+        // It describes a snapshot that was not fully restored.
+        if region_state(&engines.kv, region.id)?.is_some_and(|record| record.state() == PeerState::Applying) {
+            kv.delete(Cf::Raft, keys::apply_state(region.id));
+        }
         put_region(&mut kv, region, PeerState::Unavailable);
     }
     engines.kv.write(kv, Durability::Sync)?;
     Ok(engines.raft.write(raft, Durability::Sync)?)
+}
+
+/// Adds the records of a log that begins after the applied entry `index`.
+pub(super) fn put_empty_log(raft: &mut WriteBatch, kv: &mut WriteBatch, region_id: u64, index: u64, term: u64) {
+    let state = RaftLocalState { hard_state: Some(HardState { term, vote: 0, commit: index }), last_index: index };
+    raft.put(Cf::Default, keys::raft_state(region_id), state.encode_to_vec());
+    put_apply_state(kv, region_id, &applied_to(index, term));
 }
 
 /// Copies the vote of an uninitialised peer to the KV engine. Such a peer has no region state through which a new log
@@ -86,6 +101,17 @@ fn restore_uninitialized_votes<E: Engine>(kv: &E, raft: &mut WriteBatch) -> Resu
 /// The replicas that others can replace, and those without others.
 pub(crate) fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
     let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
+    let (replaceable, alone) = partition(kv)?;
+    if let Some(region) = replaceable.iter().find(|it| !has_quorum_without(it, |peer| peer.store_id == ident.store_id))
+    {
+        let reason = format!("the other replicas of region {} do not form a quorum without this one", region.id);
+        return Err(Error::Corrupted(reason));
+    }
+    Ok((replaceable, alone))
+}
+
+/// The replicas that must be given up, and those that can continue alone.
+fn partition<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
     let (mut replaceable, mut alone) = (Vec::new(), Vec::new());
     for state in region_states(kv)? {
         let has_data = match state.state() {
@@ -97,11 +123,8 @@ pub(crate) fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
         // Even a learner rules out continuing alone: it may have applied entries that the new log would replace.
         if has_data && region.peers.len() == 1 {
             alone.push(region);
-        } else if has_quorum_without(&region, |peer| peer.store_id == ident.store_id) {
-            replaceable.push(region);
         } else {
-            let reason = format!("the other replicas of region {} do not form a quorum without this one", region.id);
-            return Err(Error::Corrupted(reason));
+            replaceable.push(region);
         }
     }
     Ok((replaceable, alone))

@@ -1,22 +1,28 @@
 //! Decides how a store with a corrupted engine is repaired. The driver supplies the files and engines.
 //!
-//! Owner: the driver, while the store is stopped. It records durably that a repair is due, and repeats the repair
-//! before each start until it has succeeded.
+//! Owner: the driver, while the store is stopped. It gets a [clearance](super::clearance) first, and repeats an
+//! interrupted repair at the next start.
 //!
-//! Invariant: a replica that has lost data or its log, and has peers, never runs again.
+//! Invariant: a replica that has lost data or its log, and has peers, never runs beside them again.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::raft_serverpb::{PeerState, RegionLocalState};
+use proto::{
+    metapb::Region,
+    raft_serverpb::{PeerState, RegionLocalState},
+};
 use storage::Engine;
 
-use super::{begin_new_log, check_new_log, new_log::sort, quarantine::gaps};
+pub use super::new_log::discard_log;
+use super::{begin_new_log, check_new_log, mark_unavailable, new_log::sort, quarantine::gaps};
 use crate::{
     env::Engines,
     error::{Error, Result},
+    records::region_state,
+    region::peer_on_store,
 };
 
 /// Classifies an error of the Raft engine. Any corruption counts as the loss of the whole log.
@@ -46,6 +52,26 @@ pub fn check_lossless_reset<E: Engine>(kv: &E) -> Result<()> {
 pub fn reset_log<E: Engine>(kv: &E, replace_log: impl FnOnce() -> storage::Result<E>) -> Result<()> {
     check_new_log(kv)?;
     begin_new_log(&Engines { kv: kv.clone(), raft: replace_log()? })
+}
+
+/// Marks the peers as unavailable that the scheduler's `regions` list on this store, and that an old copy of its KV
+/// engine does not know. A message would otherwise create them again, without their votes.
+///
+/// # Errors
+/// Those of the engine.
+pub fn fence_unknown_peers<E: Engine>(kv: &E, store_id: u64, regions: impl Iterator<Item = Region>) -> Result<()> {
+    let peer_id = |region: &Region| peer_on_store(region, store_id).map(|peer| peer.id);
+    let mut unknown = Vec::new();
+    for mut region in regions {
+        let own = region_state(kv, region.id)?.unwrap_or_default();
+        let newest = own.removed_records.iter().map(|peer| peer.id).chain(own.region.as_ref().and_then(peer_id)).max();
+        if peer_id(&region) > newest {
+            // It has no data, so it must not supersede a replica that has missed its split.
+            region.region_epoch.get_or_insert_default().version = 0;
+            unknown.push(RegionLocalState { region: Some(region), ..Default::default() });
+        }
+    }
+    mark_unavailable(kv, unknown.into_iter())
 }
 
 /// A key range whose data is copied when a corrupted column family is rebuilt.

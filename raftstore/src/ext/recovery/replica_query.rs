@@ -3,6 +3,11 @@
 //! The response comes from the record on disk, which precedes any acknowledgement. So a corrupted replica counts too:
 //! it may hold unique data, which only an operator may give up. If the store has or is restoring a newer state or a
 //! split-off part of the region, the response has that epoch.
+//!
+//! In a response, `index` ranks the replica by what it has applied, and `wait_data` says that it is unavailable. An
+//! unavailable replica that lets the region continue without it sends no epoch.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use proto::{
     metapb::{Peer, Region},
@@ -16,6 +21,31 @@ use crate::{
     peer::PeerContext,
     records::region_state,
 };
+
+/// The nonce that a store must repeat in its response. Not even a store queried at the same tick can guess it.
+pub(super) fn nonce(seed: u64, region_id: u64, store_id: u64, tick: u64) -> u64 {
+    let mut number = DefaultHasher::new();
+    (seed, region_id, store_id, tick).hash(&mut number);
+    number.finish()
+}
+
+/// Asks a store for its replica of `region`.
+pub(super) fn request(region: &Region, from: Peer, store_id: u64, nonce: u64) -> RaftMessage {
+    RaftMessage {
+        from_peer: Some(from),
+        to_peer: Some(Peer { store_id, ..Default::default() }),
+        region_epoch: region.region_epoch,
+        start_key: region.start_key.clone(),
+        end_key: region.end_key.clone(),
+        extra_msg: Some(ExtraMessage {
+            r#type: ExtraMessageType::MsgReplicaRequest as i32,
+            index: region.id,
+            question: nonce,
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}
 
 /// The region that a message asks for, if it does.
 pub(crate) fn asked_for(message: &RaftMessage) -> Option<u64> {
@@ -38,19 +68,29 @@ pub(crate) fn respond<E: Engine>(
         region_epoch: message.region_epoch,
         ..Default::default()
     };
-    let newer = context.meta.lock().newer_than(&theirs).and_then(|region| region.region_epoch);
-    Ok(Some(RaftMessage {
+    let meta = context.meta.lock();
+    let mut replica = ExtraMessage { region_epoch: replica.and_then(|it| it.region_epoch), ..Default::default() };
+    if let Some(newer) = meta.newer_than(&theirs) {
+        (replica.region_epoch, replica.index) = (newer.region_epoch, u64::MAX);
+    }
+    #[cfg(not(core_only))]
+    super::salvage::describe(&context.engines.kv, &meta, &theirs, &mut replica)?;
+    Ok(Some(response(region_id, message, context.store_id, replica)))
+}
+
+/// Addresses the description of a `replica` to the sender of `message`.
+pub(super) fn response(region_id: u64, message: &RaftMessage, store_id: u64, replica: ExtraMessage) -> RaftMessage {
+    RaftMessage {
         region_id,
-        from_peer: Some(Peer { store_id: context.store_id, ..Default::default() }),
+        from_peer: Some(Peer { store_id, ..Default::default() }),
         to_peer: message.from_peer,
         extra_msg: Some(ExtraMessage {
             r#type: ExtraMessageType::MsgReplicaResponse as i32,
-            region_epoch: newer.or(replica.and_then(|region| region.region_epoch)),
             question: message.extra_msg.as_ref().map_or(0, |asked| asked.question),
-            ..Default::default()
+            ..replica
         }),
         ..Default::default()
-    }))
+    }
 }
 
 impl StoreMeta {

@@ -1,8 +1,8 @@
 //! Replicas without usable state: a restore has failed, or their data or log was lost ([`mark_unavailable`]).
 //!
 //! Startup creates no peer for such a replica. The store reports it, and the scheduler replaces it. It is destroyed
-//! when a message addresses a newer peer on this store, or the region no longer lists the store. It has nothing to
-//! lose, so it trusts any sender.
+//! when a message addresses a newer peer on this store, or the region no longer lists the store. Both follow from a
+//! committed conf change. It keeps its apply state only if its data is complete, for `salvage.rs`.
 //!
 //! The tombstone and the deletion of the data are synced before the log is deleted (invariant WRITE-ORDER). The region
 //! map stays locked during these writes: the replica's range is not in the map, so another region could otherwise take
@@ -25,6 +25,7 @@ use crate::{
     env::KnownRegion,
     error::Result,
     ext::merge::is_merged_away,
+    keys,
     message::StoreMessage,
     meta::StoreMeta,
     peer::PeerContext,
@@ -41,14 +42,16 @@ pub(crate) fn is_unavailable(record: Option<&RegionLocalState>) -> bool {
     })
 }
 
-/// Durably marks replicas whose data or log is incomplete as unavailable. The store must be stopped.
+/// Durably marks replicas whose data is incomplete as unavailable. The store must be stopped.
 ///
 /// # Errors
 /// Those of the engine.
 pub fn mark_unavailable<E: Engine>(kv: &E, regions: impl Iterator<Item = RegionLocalState>) -> Result<()> {
     let mut batch = WriteBatch::new();
     for state in regions {
-        put_region(&mut batch, &state.region.unwrap_or_default(), PeerState::Unavailable);
+        let region = state.region.unwrap_or_default();
+        put_region(&mut batch, &region, PeerState::Unavailable);
+        batch.delete(Cf::Raft, keys::apply_state(region.id));
     }
     Ok(kv.write(batch, Durability::Sync)?)
 }
@@ -72,6 +75,8 @@ pub(crate) fn destroy<E: Engine>(
     put_tombstone(&mut whole, &region, peer, (0, 0));
     let records = whole.into_ops().into_iter().filter(|op| !matches!(op, Modify::DeleteRange { .. }));
     let mut batch: WriteBatch = records.collect();
+    #[cfg(not(core_only))]
+    meta.ext.salvage.remove(region.id);
     for (start, end) in meta.free_parts(&region.start_key, &region.end_key) {
         Cf::DATA.into_iter().for_each(|cf| batch.delete_range(cf, start.clone(), end.clone()));
     }
@@ -103,6 +108,8 @@ impl StoreMeta {
     pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
         let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
         taken.extend(self.ext.absorbed.values().map(|(source, _)| source));
+        #[cfg(not(core_only))]
+        taken.extend(self.ext.salvage.regions());
         taken.sort_by(|a, b| a.start_key.cmp(&b.start_key));
         let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;
         let (mut free, mut from) = (Vec::new(), start.clone());
@@ -129,6 +136,10 @@ impl StoreMachine {
     /// Asks the scheduler whether the unavailable replicas are still members; they have no peer to do that.
     pub(crate) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
         for region_id in self.ext.corrupted.iter().filter(|id| !router.has_peer(**id)) {
+            #[cfg(not(core_only))]
+            if router.meta().lock().ext.salvage.is_candidate(*region_id) {
+                continue;
+            }
             let router = router.clone();
             let callback = Box::new(move |known: KnownRegion| {
                 router.store_answer(StoreMessage::RegionKnown(Box::new(known.region)));

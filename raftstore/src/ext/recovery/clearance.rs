@@ -1,0 +1,148 @@
+//! Decides when a store may run a repair that gives up replicas.
+//!
+//! The other stores may have the same damage, so a membership list proves nothing. The store stays stopped and reports
+//! the replicas as corrupted, until each region has committed the removal of its replica. Only a live quorum can do
+//! that, and the evidence cannot become stale. Until then, restoring the damaged files undoes everything.
+//!
+//! Owner: the driver, while the store is stopped. Invariant: this module only reads the engines.
+
+use proto::{
+    metapb::Region,
+    pdpb::StoreStats,
+    raft_serverpb::{PeerState, RegionLocalState, StoreIdent},
+};
+use storage::{Cf, Cursor, Engine};
+
+use super::{repair::log_error, salvage::is_majority_removed};
+use crate::{
+    config::Config,
+    env::{Engines, KnownRegion},
+    error::{Error, Result},
+    ext::merge::is_merged_away,
+    keys,
+    peer_storage::PeerStorage,
+    records::{largest_id_in, read, region_states},
+    region::peer_on_store,
+};
+
+/// The replicas that a repair would give up, and that their regions may still need.
+#[derive(Clone, Debug)]
+pub struct Clearance {
+    store_id: u64,
+    largest_id: u64,
+    /// Whether the repair leaves their applied state, from which a disaster recovery can continue.
+    keeps_data: bool,
+    pending: Vec<Region>,
+}
+
+impl Clearance {
+    /// For the reset of the Raft log, which affects every replica.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn for_log<E: Engine>(kv: &E) -> Result<Self> {
+        Self::new(kv, true, |state, _| Ok(!matches!(state, PeerState::Tombstone | PeerState::Unavailable)))
+    }
+
+    /// For the rebuild of a column family, which keeps only the working replicas that are fully readable.
+    ///
+    /// # Errors
+    /// Those of the engine, except for corruption in `cf`.
+    pub fn for_column_family<E: Engine>(kv: &E, cf: Cf) -> Result<Self> {
+        Self::new(kv, false, |state, region| match state {
+            PeerState::Normal | PeerState::Merging => Ok(!is_readable(kv, cf, region)?),
+            PeerState::Unavailable => Ok(kv.get(Cf::Raft, &keys::apply_state(region.id))?.is_some()),
+            PeerState::Applying | PeerState::Tombstone => Ok(false),
+        })
+    }
+
+    fn new<E: Engine>(
+        kv: &E,
+        keeps_data: bool,
+        is_affected: impl Fn(PeerState, &Region) -> Result<bool>,
+    ) -> Result<Self> {
+        let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
+        let (mut pending, mut largest_id) = (Vec::new(), ident.store_id);
+        for record in region_states(kv)? {
+            largest_id = largest_id.max(largest_id_in(&record));
+            if let (state, Some(region)) = (record.state(), record.region)
+                && is_affected(state, &region)?
+            {
+                pending.push(region);
+            }
+        }
+        Ok(Self { store_id: ident.store_id, largest_id, keeps_data, pending })
+    }
+
+    /// The regions to look up at the scheduler. The repair may run once there is none.
+    pub fn pending(&self) -> &[Region] {
+        &self.pending
+    }
+
+    /// The pending replicas, as [`mark_unavailable`](super::mark_unavailable) takes them.
+    pub fn records(&self) -> Vec<RegionLocalState> {
+        let record = |region: &Region| RegionLocalState { region: Some(region.clone()), ..Default::default() };
+        self.pending.iter().map(record).collect()
+    }
+
+    /// Handles the scheduler's record of a pending region.
+    pub fn on_region_known(&mut self, known: &KnownRegion) {
+        let is_cleared = |region: &Region| {
+            is_removed(region, self.store_id, known) || (self.keeps_data && is_majority_removed(region, known))
+        };
+        // The directory of a removed store is the operator's last resort.
+        if !known.removed_stores.contains(&self.store_id) {
+            self.pending.retain(|region| region.id != known.region.id || !is_cleared(region));
+        }
+    }
+
+    /// The store heartbeat that makes the scheduler replace the pending replicas, and place nothing else here.
+    pub fn heartbeat(&self) -> StoreStats {
+        StoreStats {
+            store_id: self.store_id,
+            largest_id: self.largest_id,
+            is_stopping: true,
+            damaged_regions_id: self.pending.iter().map(|region| region.id).collect(),
+            ..Default::default()
+        }
+    }
+}
+
+/// Whether a committed conf change or merge has ended this store's replica of `region`.
+pub(super) fn is_removed(region: &Region, store_id: u64, known: &KnownRegion) -> bool {
+    let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
+    let peer_id = |region: &Region| peer_on_store(region, store_id).map(|peer| peer.id);
+    (conf_ver(&known.region) > conf_ver(region) && peer_id(&known.region) != peer_id(region))
+        || is_merged_away(region, known)
+}
+
+fn is_readable<E: Engine>(kv: &E, cf: Cf, region: &Region) -> Result<bool> {
+    let end = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
+    let mut cursor = kv.passing_cursor(cf, Some(&region.start_key), end)?;
+    cursor.seek_to_first();
+    while cursor.valid() {
+        cursor.next();
+    }
+    match cursor.status() {
+        Err(storage::Error::Corrupted { .. }) => Ok(false),
+        status => Ok(status.map(|()| true)?),
+    }
+}
+
+/// Checks that the log has all that the replicas need to start. A start writes to the Raft engine, after which
+/// restored files no longer fit, so the driver calls this first.
+///
+/// # Errors
+/// [`Error::LogLost`] if it has not; the errors of the engines.
+pub fn check_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
+    let config = Config::default();
+    for record in region_states(&engines.kv)? {
+        let (PeerState::Normal | PeerState::Merging, Some(region)) = (record.state(), record.region) else { continue };
+        // Corruption of the KV engine must not count as a lost log.
+        engines.kv.get(Cf::Raft, &keys::apply_state(region.id))?;
+        PeerStorage::load(engines, &config, &region)
+            .and_then(|(log, applied)| log.largest_id_after(applied))
+            .map_err(|error| if let Error::Engine(error) = error { log_error(error) } else { error })?;
+    }
+    Ok(())
+}
