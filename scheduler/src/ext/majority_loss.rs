@@ -5,6 +5,7 @@
 //!
 //! Owner: [`Cluster`]. It keeps no state: a lost store is a tombstone that still has peers.
 
+use proto::eraftpb::term::TERMS_AHEAD;
 use proto::metapb::PeerRole;
 use storage::Engine;
 
@@ -35,7 +36,11 @@ impl<E: Engine> Cluster<E> {
         let Some(known) = self.regions.get(region.id()) else { return };
         let (old, new) = (known.epoch(), region.epoch());
         let goes_back = old.conf_ver > new.conf_ver && old.version <= new.version && region.term > known.term;
-        if goes_back && !known.has_majority(|store_id| self.stores.get_live(store_id).is_ok()) {
+        // A replica that continues alone without its log does not know the last term.
+        let has_new_log = region.meta.peers.len() == 1
+            && (old.conf_ver < new.conf_ver && old.version <= new.version)
+            && (TERMS_AHEAD..known.term).contains(&region.term);
+        if has_new_log || (goes_back && !known.has_majority(|store_id| self.stores.get_live(store_id).is_ok())) {
             self.regions.remove(region.id());
         }
     }

@@ -4,15 +4,19 @@
 //! - Otherwise it is replaced on the same store. The old peer must then be removed first, which needs a healthy
 //!   majority of the other voters. Until there is one, the corrupted replica keeps its vote.
 //!
+//! A store that needs a destructive repair stays stopped until its affected replicas have been removed in this way.
+//!
 //! Owner: [`Cluster`]. Stores repeat their reports, so there is no state. An administrator's operator has priority,
 //! unless it depends on the corrupted replica.
+
+pub(crate) mod advice;
 
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, PeerRole};
 use storage::Engine;
 
 use crate::state::operators::lags;
-use crate::state::{Author, Cluster, Decision, Operator, OperatorKind, RegionInfo, Result, Step};
+use crate::state::{Author, Cluster, Decision, Operator, OperatorKind, RegionInfo, Result, Step, StoreInfo};
 
 /// For this long after a replacement has begun, a store's report may still refer to the old peer.
 const STALE_REPORT_MS: u64 = 30_000;
@@ -26,6 +30,15 @@ pub struct Replacement {
     pub ordered: Option<OperatorKind>,
 }
 
+impl StoreInfo {
+    /// Whether it stays stopped until its corrupted replicas have been removed from their regions.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.stats.as_ref().is_some_and(|stats| stats.is_stopping && !stats.damaged_regions_id.is_empty())
+            && !self.is_tombstone()
+            && self.silent_ms() < self.disconnect_timeout_ms()
+    }
+}
+
 impl<E: Engine> Cluster<E> {
     /// Starts to replace the corrupted replicas in a store's last heartbeat, except in regions with a running operator.
     ///
@@ -37,7 +50,10 @@ impl<E: Engine> Cluster<E> {
         for region_id in corrupted {
             let Some(region) = self.regions.get(region_id) else { continue };
             let Some(old) = region.meta.peers.iter().find(|peer| peer.store_id == store_id) else { continue };
-            if self.operators.is_running(region_id) && !self.is_failed_replacement(region, old, now_ms) {
+            if self.operators.is_running(region_id)
+                && !self.is_failed_replacement(region, old, now_ms)
+                && !self.waits_for_other_repair(region, store_id)
+            {
                 continue;
             }
             let ordered = match self.view().best_target(region, Some(store_id)) {
@@ -64,7 +80,18 @@ impl<E: Engine> Cluster<E> {
                 && operator.old_peer != peer.id
                 && operator.duration_ms(now_ms) >= STALE_REPORT_MS
         };
-        peer.role() == PeerRole::Learner && lags(region, peer) && self.operator(region.id()).is_some_and(is_awaited)
+        let is_stuck = lags(region, peer) || self.stores.get(peer.store_id).is_ok_and(StoreInfo::awaits_repair);
+        peer.role() == PeerRole::Learner && is_stuck && self.operator(region.id()).is_some_and(is_awaited)
+    }
+
+    /// Whether the running operator needs a new peer on another store that awaits its repair. That store may in turn
+    /// wait for this one, in another region.
+    fn waits_for_other_repair(&self, region: &RegionInfo, store_id: u64) -> bool {
+        let Some(operator) = self.operator(region.id()) else { return false };
+        let is_removing = matches!(operator.kind, OperatorKind::ReplacePeer { .. })
+            && region.meta.peers.iter().any(|peer| peer.id == operator.old_peer);
+        let target = operator.kind.added_store().filter(|target| *target != store_id && !is_removing);
+        target.is_some_and(|target| self.stores.get(target).is_ok_and(StoreInfo::awaits_repair))
     }
 
     /// Forbids a step that relies on a corrupted or lost replica. Such a replica may never vote or catch up again, and

@@ -161,3 +161,34 @@ fn a_store_that_has_not_registered_yet_is_not_taken_for_lost() {
     let error = cluster.add_operator(1, OperatorKind::RemovePeer { store_id: 9 }, NOW).unwrap_err().to_string();
     assert!(error.contains("corrupted"), "{error}");
 }
+
+/// The heartbeat of a store that stays stopped until region 1 has removed its replica.
+fn await_repair(cluster: &mut Cluster<MemEngine>, store_id: u64) {
+    let stats = StoreStats { store_id, is_stopping: true, damaged_regions_id: vec![1], ..Default::default() };
+    cluster.store_heartbeat(stats, NOW).unwrap();
+}
+
+#[test]
+fn a_replacement_does_not_wait_for_a_store_that_awaits_its_own_repair() {
+    let (mut cluster, _) = cluster();
+    cluster.put_store(&store(4)).unwrap();
+    report(&mut cluster, 4, 100, &[]);
+    await_repair(&mut cluster, 3);
+    assert_eq!(ordered(&mut cluster, 3), [Some(OperatorKind::MovePeer { from: 3, to: 4 })]);
+    await_repair(&mut cluster, 4);
+    assert_eq!(ordered(&mut cluster, 3), [Some(OperatorKind::ReplacePeer { store_id: 3 })]);
+    assert!(ordered(&mut cluster, 3).is_empty());
+}
+
+#[test]
+fn a_sole_replica_with_a_new_log_may_report_a_lower_term() {
+    use proto::eraftpb::term::TERMS_AHEAD;
+    let (mut cluster, mut info) = cluster();
+    info.term = 3 * TERMS_AHEAD;
+    cluster.region_heartbeat(heartbeat(&info)).unwrap();
+    info.term = TERMS_AHEAD + 1;
+    info.meta.region_epoch.as_mut().unwrap().conf_ver += 1024;
+    cluster.region_heartbeat(heartbeat(&info)).unwrap_err();
+    info.meta.peers.truncate(1);
+    cluster.region_heartbeat(heartbeat(&info)).unwrap();
+}
