@@ -45,8 +45,9 @@ impl<E: Engine> Cluster<E> {
 
     fn diagnose(&self, view: &View<'_>, region: &RegionInfo) -> Option<Diagnosis> {
         let observed = self.lasting_symptom(region).map(Diagnosis::Observed);
-        let is_corrupted = |id| self.stores.get(id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()));
-        if view.is_majority_removed(region) {
+        if self.lacks_intact_quorum(region) {
+            Some(Diagnosis::Corrupted)
+        } else if view.is_majority_removed(region) {
             Some(if region.leader.is_some_and(|leader| self.is_reporting(leader.store_id)) {
                 observed.unwrap_or(Diagnosis::Repairing)
             } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Tombstone) {
@@ -58,8 +59,6 @@ impl<E: Engine> Cluster<E> {
             })
         } else if self.has_lost_quorum(region) {
             Some(Diagnosis::NoQuorum)
-        } else if !region.has_majority(|store_id| !is_corrupted(store_id)) {
-            Some(Diagnosis::Corrupted)
         } else {
             observed.or_else(|| match check(view, region) {
                 Verdict::Wait(Obstacle::NoTarget) => Some(Diagnosis::NoTarget),
@@ -110,9 +109,8 @@ impl<E: Engine> Cluster<E> {
             Diagnosis::Corrupted => problem(
                 Kind::RegionCorrupted,
                 Critical,
-                "with most replicas corrupted: too few healthy replicas remain to replace them all.",
-                "If the affected keys cannot be read, stop the corrupted stores and remove them: tinykv-ctl store \
-                 remove ID --force --accept-loss",
+                "with most replicas corrupted or lost: too few healthy replicas remain to replace them all.",
+                crate::ext::corruption::advice::NO_INTACT_QUORUM,
             ),
             Diagnosis::Observed(Symptom::NoLeader) => problem(
                 Kind::RegionNoLeader,

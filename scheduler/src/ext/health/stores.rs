@@ -186,6 +186,9 @@ impl<E: Engine> Cluster<E> {
     }
 
     fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<HealthProblem> {
+        if let Some(problem) = self.repair_problem(store) {
+            return vec![problem];
+        }
         let id = store.meta.id;
         let mut problems = Vec::from_iter(self.state_problem(view, store));
         let damaged = store.corrupted_regions().len();
