@@ -36,6 +36,9 @@ pub(crate) const NOTE: &str = "DAMAGED";
 /// All of the raft engine.
 pub(crate) const RAFT_LOG: &str = "raft";
 
+const WITHOUT_RAFT_LOG: &str = ". But if most stores have lost their Raft logs, keep their data directories, and create \
+    the file ACCEPT_LOSS in each to continue from the highest applied state";
+
 /// What kind of store a folder belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -239,12 +242,14 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     if matches!(state, State::Complete(_)) {
         // A start that was about to replace a damaged engine may not have come to that.
         let damaged = fs::read_to_string(path.join(NOTE)).unwrap_or_default();
-        for engine in kind.engines().iter().filter(|engine| **engine != damaged) {
+        let is_log_given_up = damaged == RAFT_LOG || path.join(storage::engine::folder::ACCEPT_LOSS).exists();
+        for engine in kind.engines().iter().filter(|engine| **engine != RAFT_LOG || !is_log_given_up) {
+            let refuse = |reason: String| refuse(reason + if *engine == RAFT_LOG { WITHOUT_RAFT_LOG } else { "" });
             let current = path.join(engine).join("CURRENT");
             if !current.try_exists().map_err(Error::io("read", &current))? {
                 return refuse(format!(
                     "it is incomplete: the engine `{engine}` is missing. Restore that subdirectory. If it is lost, \
-                     the remaining data is unusable: start with an empty directory to join as a new store"
+                     start with an empty directory to join as a new store"
                 ));
             }
             if !has_log(&path.join(engine)).map_err(Error::io("read", path))? {

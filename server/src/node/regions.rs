@@ -88,6 +88,9 @@ impl<E: Engine> Regions<E> {
         router.disk_monitor().watch(data_dir.display().to_string());
         super::request_threads::register(router.disk_monitor());
         router.features().forget();
+        if data_dir.join(storage::engine::folder::ACCEPT_LOSS).exists() {
+            router.accept_loss();
+        }
         router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);
         let load = Load::new(metrics.clone());

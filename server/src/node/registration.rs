@@ -253,7 +253,7 @@ impl Registration {
 
 /// Refuses engines that know only of starts or steps before the folder's last one: somebody has put them back without it. If the folder's notes are
 /// gone, the engines say how old it is.
-fn check_age_of<E: Engine>(engines: &Engines<E>, starts: &Starts, store_id: u64) -> Result<(), Error> {
+pub(super) fn check_age_of<E: Engine>(engines: &Engines<E>, starts: &Starts, store_id: u64) -> Result<(), Error> {
     let noted = |engine: &E, cf| -> Result<Option<u64>, Error> {
         let noted = engine.get(cf, keys::STORE_START)?;
         Ok(noted.and_then(|noted| noted[..].try_into().ok()).map(u64::from_be_bytes))
@@ -284,7 +284,8 @@ fn check_age_of<E: Engine>(engines: &Engines<E>, starts: &Starts, store_id: u64)
 fn remedy(store_id: u64) -> String {
     format!(
         "Start the store with its newest data directory. If that is lost, remove the store (tinykv-ctl store remove \
-         {store_id} --force), and start with an empty directory to join as a new store."
+         {store_id} --force), and start with an empty directory to join as a new store. If most stores have only such \
+         copies, create the file ACCEPT_LOSS in each data directory instead, to continue without the newer writes."
     )
 }
 

@@ -231,7 +231,10 @@ impl raftstore::SchedulerLink for Link {
     }
 }
 
-async fn ask_region(scheduler: &SchedulerClient, asked: &metapb::Region) -> Result<KnownRegion, SchedulerError> {
+pub(super) async fn ask_region(
+    scheduler: &SchedulerClient,
+    asked: &metapb::Region,
+) -> Result<KnownRegion, SchedulerError> {
     let known = scheduler.get_region_by_id(asked.id).await?.and_then(|known| known.region);
     let region = known.unwrap_or_else(|| metapb::Region { id: asked.id, ..Default::default() });
     let heirs = match asked.region_epoch {
