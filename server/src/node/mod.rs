@@ -8,6 +8,8 @@ mod addresses;
 mod beacon;
 pub(crate) mod bootstrap;
 mod catch_up;
+#[cfg(feature = "rocksdb")]
+mod clearance;
 mod cluster_time;
 mod consistency;
 mod deadlocks;
@@ -23,6 +25,8 @@ mod load;
 mod member_status;
 #[cfg(feature = "rocksdb")]
 mod open;
+#[cfg(feature = "rocksdb")]
+mod raft_log;
 #[cfg(feature = "rocksdb")]
 mod reclaimer;
 mod regions;

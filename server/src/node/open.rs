@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use client::Endpoints;
 use listener::FileBudget;
-use raftstore::Engines;
-use raftstore::ext::recovery::repair::log_error;
-use raftstore::store::bootstrap::read_ident;
+use raftstore::{Engines, keys};
 use security::Security;
 use slog::Logger;
+use storage::engine::folder::ACCEPT_LOSS;
 use storage::raw::WallClock;
-use storage::{Engine, RocksEngine, RocksOptions};
+use storage::{Cf, Engine, Reader, RocksEngine, RocksOptions};
 
-use super::bootstrap::raftstore_error;
+use super::clearance::Gate;
 use super::reclaimer::{Reclaimer, has_space};
 use super::replicated::{self, EngineExtras, Membership};
-use super::{Node, Ports, repair, standalone};
+use super::{Node, Ports, raft_log, repair, standalone};
 use crate::clock::SystemClock;
 use crate::config::Settings;
 use crate::data_dir::{DataDir, Kind, Owner};
@@ -71,31 +70,24 @@ pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node>
     ports.readiness().set_not_ready(replicated::UNREGISTERED);
     let (scheduler, scheduler_away) = replicated::find_scheduler(&dir, endpoints, log).await?;
     ports.readiness().set_not_ready(OPENING);
-    let mut dir = repaired(dir, kv_options(settings), log.clone()).await?;
+    let store_id = dir.owner().map_or(0, |owner| owner.store_id);
+    let gate = Gate { store_id, config, scheduler: &scheduler, readiness: ports.readiness(), log };
+    let mut dir = repair::repair_kv(dir, kv_options(settings), &gate).await?;
     let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| repair::kv_error(&dir, error))?;
     let mut raft_options = RocksOptions::raft_log();
     raft_options.max_open_files = FileBudget::of_process().log_tables(raft_options.max_open_files);
-    let raft = open_engine(dir.raft(), raft_options).await.map_err(|error| match error {
-        Error::Storage(error) => raftstore_error(log_error(error)),
-        other => other,
-    });
-    if let Err(Error::RaftLog(damage)) = &raft {
-        // Before a repair is noted, so that every start names the file, and succeeds once the file is restored.
-        repair::check_reset(&dir, &kv, damage)?;
-    }
-    let raft = raft?;
-    repair::withdraw_consent(&dir)?;
-    let engines = Engines { kv: kv.clone(), raft: raft.clone() };
-    if dir.owner().is_some() && read_ident(&engines).map_err(raftstore_error)?.is_none() {
+    if dir.owner().is_some() && kv.get(Cf::Raft, keys::STORE_IDENT)?.is_none() {
         return Err(repair::beyond_repair(&dir, "the store's identity and its acknowledged writes are missing"));
     }
+    let raft = raft_log::open(&dir, &kv, raft_options, &gate).await?;
+    let engines = Engines { kv: kv.clone(), raft: raft.clone() };
     let ident = replicated::identity(&engines, &scheduler, log).await?;
     dir.mark_complete(Some(Owner { cluster_id: ident.cluster_id, store_id: ident.store_id }))?;
     let extras: Vec<(&'static str, Arc<dyn EngineExtras>)> =
         vec![("kv", Arc::new(kv.clone())), ("raft", Arc::new(raft.clone()))];
     let reclaimer = Reclaimer::start(vec![kv.clone(), raft.clone()], config, log)?;
     let membership = Membership { ident, scheduler, scheduler_away };
-    replicated::start(ports, engines, membership, extras, settings, log, move || {
+    let node = replicated::start(ports, engines, membership, extras, settings, log, move || {
         drop(reclaimer);
         // Raft first: nothing that the data has seen may be missing from the log.
         raft.sync()?;
@@ -104,7 +96,10 @@ pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node>
         drop(dir);
         Ok(())
     })
-    .await
+    .await?;
+    // The consent must not cover a later corruption.
+    repair::remove_marker(&config.storage.data_dir, ACCEPT_LOSS)?;
+    Ok(node)
 }
 
 impl EngineExtras for RocksEngine {
@@ -132,17 +127,14 @@ impl EngineExtras for RocksEngine {
     }
 }
 
-/// The folder, without what was noted there as damaged. That may take as long as copying the data.
-async fn repaired(dir: DataDir, options: RocksOptions, log: Logger) -> Result<DataDir> {
-    let repair = move || repair::repair(&dir, options, &log).map(|()| dir);
-    match tokio::task::spawn_blocking(repair).await {
-        Ok(repaired) => repaired,
-        Err(e) => Err(Error::Raftstore(format!("repairing an engine failed: {e}"))),
-    }
+/// Runs a check or a repair, which may take as long as copying the data.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Error::Raftstore(format!("repairing an engine failed: {error}")))?
 }
 
 /// Opening replays logs and makes files, which takes a while: not on a thread of the async runtime.
-async fn open_engine(path: std::path::PathBuf, options: RocksOptions) -> Result<RocksEngine> {
+pub(super) async fn open_engine(path: std::path::PathBuf, options: RocksOptions) -> Result<RocksEngine> {
     let open = move || RocksEngine::open_within(&path, &options, &|bytes| has_space(&path, bytes));
     match tokio::task::spawn_blocking(open).await {
         Ok(opened) => Ok(opened?),

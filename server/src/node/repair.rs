@@ -1,13 +1,11 @@
 //! Repairs a store with a corrupted engine. This module handles the files;
 //! [`raftstore::ext::recovery::repair`] decides.
 //!
-//! **A table file of the kv engine.** Newer data may hide the damage for long, but when RocksDB comes upon it while it merges tables, it refuses all
-//! writes from then on. The store cannot go on like that, and need not wait for anybody: it lets others lead, stops, and its process begins anew
-//! ([`crate::process`]). The start finds a note of the damaged table, and renews the column family. What can be read stays. A region of which something
-//! is lost is out of order on this store, and the scheduler has its replica replaced.
+//! **An SST file of the KV engine.** A compaction that reaches it makes RocksDB read-only. The store notes the file and
+//! restarts ([`crate::process`]). The start rebuilds the column family from its readable part, once the regions that
+//! would lose data have removed this store's replicas (`clearance.rs`).
 //!
-//! **The raft engine.** Whatever is damaged there, the store may have forgotten votes, and entries that others count on. It stops in the same way, and
-//! the start begins a new log, without the replicas that others can replace. The old one is moved aside, for whoever wants to look at it.
+//! **The Raft engine.** The store restarts in the same way, and `raft_log.rs` takes over.
 //!
 //! **The KV engine's WAL.** The store may have forgotten which replicas it has, so it cannot give them up, and does not
 //! start.
@@ -20,11 +18,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use proto::raft_serverpb::PeerState;
-use raftstore::ext::recovery::repair::{check_lossless_reset, kept_ranges, reset_log};
-use raftstore::ext::recovery::{check_new_log, mark_unavailable};
+use proto::raft_serverpb::{PeerState, RegionLocalState};
+use raftstore::ext::recovery::clearance::Clearance;
+use raftstore::ext::recovery::mark_unavailable;
+use raftstore::ext::recovery::repair::kept_ranges;
 use raftstore::store::region_states;
 use slog::{Logger, error, info, warn};
+use storage::engine::durable;
 use storage::engine::folder::ACCEPT_LOSS;
 use storage::engine::rocks::{RocksRenewal, damaged_table, is_wal_corruption};
 use storage::hex::hex;
@@ -32,8 +32,13 @@ use storage::{Cf, RocksEngine, RocksOptions};
 
 use super::addresses::was_only_store;
 use super::bootstrap::raftstore_error;
+use super::clearance::Gate;
+use super::open::blocking;
 use crate::data_dir::{DataDir, NOTE, RAFT_LOG, replace_file};
 use crate::{Error, Result};
+
+/// The note of a corrupted Raft log, after a start has reported it. To earlier releases it names no file.
+pub(super) const REPORTED: &str = "raft-reported";
 
 /// Did damage end the store that the next start can get rid of? Then it is noted.
 ///
@@ -50,29 +55,61 @@ pub fn note(data: &Path, error: &Error) -> Result<bool> {
         // The repair was refused.
         Some(_) if matches!(error, Error::DataDir { .. }) => Ok(false),
         // The last start has tried.
-        Some(_) if data.join(NOTE).exists() => Ok(false),
+        Some(_) if read_note(data)?.is_some_and(|note| note != REPORTED) => Ok(false),
         Some(damaged) => replace_file(data, NOTE, damaged).map(|()| true),
         None => Ok(false),
     }
 }
 
-/// Gets rid of what was noted, if there is a note.
+/// What the note says, if there is one.
+pub(super) fn read_note(data: &Path) -> Result<Option<String>> {
+    let note = data.join(NOTE);
+    match fs::read_to_string(&note) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => text.map(Some).map_err(Error::io("read", &note)),
+    }
+}
+
+/// Durably removes a file of the data directory, if it exists.
+pub(super) fn remove_marker(data: &Path, name: &str) -> Result<()> {
+    let path = data.join(name);
+    durable::remove_file(&path).map(drop).map_err(Error::io("remove", &path))
+}
+
+/// Gets rid of the corrupted SST file that the note names, if it names one.
 ///
 /// # Errors
-/// What is damaged cannot be renewed; the engine or the disk fails.
-pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
-    check_consent(dir, &options, log)?;
-    let note = dir.path().join(NOTE);
-    let damaged = match fs::read_to_string(&note) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        text => text.map_err(Error::io("read", &note))?,
-    };
-    if damaged == RAFT_LOG {
-        renew_log(dir, options, log)?;
-    } else {
-        renew_family(dir, &damaged, options, log)?;
+/// Its column family cannot be rebuilt; those of [`Gate::wait`], the engine and the disk.
+pub(super) async fn repair_kv(dir: DataDir, options: RocksOptions, gate: &Gate<'_>) -> Result<DataDir> {
+    let table = read_note(dir.path())?.filter(|note| note != RAFT_LOG && note != REPORTED);
+    let (noted, survey_options, log) = (table.clone(), options.clone(), gate.log.clone());
+    let (dir, clearance) = blocking(move || {
+        check_consent(&dir, &survey_options, &log)?;
+        let clearance = noted.map_or(Ok(None), |table| survey(&dir, &table, survey_options))?;
+        Ok((dir, clearance))
+    })
+    .await?;
+    let Some(table) = table else { return Ok(dir) };
+    let cleared = clearance.as_ref().map(Clearance::records).unwrap_or_default();
+    if let Some(clearance) = clearance {
+        let damage = format!("its SST file {} is corrupted", dir.kv().join(&table).display());
+        gate.wait(clearance, &damage, "without these replicas; a region with no readable one stays unavailable")
+            .await?;
     }
-    fs::remove_file(&note).map_err(Error::io("remove", &note))
+    let log = gate.log.clone();
+    blocking(move || {
+        renew_family(&dir, &table, &cleared, options, &log)?;
+        remove_marker(dir.path(), NOTE).map(|()| dir)
+    })
+    .await
+}
+
+/// The replicas that a rebuild would give up. `None` if it is past that step, or will not reach it.
+fn survey(dir: &DataDir, table: &str, options: RocksOptions) -> Result<Option<Clearance>> {
+    let renewal = RocksRenewal::open(&dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
+    let family = renewal.family_of(table)?;
+    let family = family.filter(|cf| *cf != Cf::Raft && renewal.is_replaceable(*cf) && !renewal.is_read(*cf));
+    family.map(|cf| Clearance::for_column_family(renewal.engine(), cf)).transpose().map_err(raftstore_error)
 }
 
 /// Refuses an [`ACCEPT_LOSS`] in an engine's directory that could let a replica vote with a shortened history.
@@ -100,49 +137,6 @@ fn has_only_sole_replicas(dir: &DataDir, options: &RocksOptions) -> Option<bool>
     states.filter_map(|state| state.region).map(|region| region.peers.len()).max().map(|peers| peers == 1)
 }
 
-/// Begins a new log, unless a region needs the old one.
-fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
-    let kv = RocksEngine::open(dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
-    check_reset(dir, &kv, &format!("{} is unreadable or incomplete", dir.raft().display()))?;
-    reset_log(&kv, || replace_log(dir, log)).map_err(raftstore_error)
-}
-
-/// Refuses a new log if a region needs the old one, unless only sole replicas do and the operator accepts their loss.
-pub(super) fn check_reset(dir: &DataDir, kv: &RocksEngine, damage: &str) -> Result<()> {
-    let refuse = |error, remedy: String| {
-        let raftstore::Error::Corrupted(cause) = error else { return raftstore_error(error) };
-        let reason = format!(
-            "its Raft log is corrupted and cannot be reset: {damage}, and {cause}. Nothing was changed. Keep this \
-             directory: it may hold the only copy of some regions. {remedy}"
-        );
-        Error::DataDir { path: dir.path().to_path_buf(), reason }
-    };
-    check_new_log(kv).map_err(|error| {
-        let store = dir.owner().map_or(0, |owner| owner.store_id);
-        let command = format!("tinykv-ctl store remove {store} --force --accept-loss");
-        refuse(error, format!("If other stores have the data of all its regions, remove the store ({command})"))
-    })?;
-    if is_log_loss_accepted(dir) {
-        return Ok(());
-    }
-    check_lossless_reset(kv).map_err(|error| refuse(error, format!("To recover, {}", sole_copy_remedy(dir.path()))))
-}
-
-/// The consent is a file in the data directory, not in the engine's. There it would let the shortened log open, and its
-/// replicas vote.
-fn is_log_loss_accepted(dir: &DataDir) -> bool {
-    dir.path().join(ACCEPT_LOSS).exists()
-}
-
-/// Removes the operator's consent, so that it does not cover a later corruption.
-pub(super) fn withdraw_consent(dir: &DataDir) -> Result<()> {
-    let consent = dir.path().join(ACCEPT_LOSS);
-    match is_log_loss_accepted(dir) {
-        true => fs::remove_file(&consent).map_err(Error::io("remove", &consent)),
-        false => Ok(()),
-    }
-}
-
 fn sole_copy_remedy(directory: &Path) -> String {
     let consent = directory.join(ACCEPT_LOSS);
     format!("restore a backup, or create the file {} to continue without the lost writes", consent.display())
@@ -168,21 +162,14 @@ pub(super) fn kv_error(dir: &DataDir, error: Error) -> Error {
     }
 }
 
-/// Moves the Raft engine aside, and opens an empty one.
-fn replace_log(dir: &DataDir, log: &Logger) -> storage::Result<RocksEngine> {
-    if dir.raft().exists() {
-        let aside = (1..).map(|number| dir.path().join(format!("raft.damaged-{number}"))).find(|path| !path.exists());
-        let aside = aside.expect("invariant: an unused directory name exists");
-        fs::rename(dir.raft(), &aside).map_err(|error| storage::Error::Io {
-            message: format!("cannot move {}: {error}", dir.raft().display()),
-        })?;
-        error!(log, "the Raft log is corrupted, starting a new log"; "old_log" => %aside.display());
-    }
-    RocksEngine::open(dir.raft(), RocksOptions::raft_log())
-}
-
 /// Puts what can be read of a column family in the place of its tables, one of which is damaged.
-fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger) -> Result<()> {
+fn renew_family(
+    dir: &DataDir,
+    table: &str,
+    cleared: &[RegionLocalState],
+    options: RocksOptions,
+    log: &Logger,
+) -> Result<()> {
     warn!(log, "the KV engine has a corrupted SST file, rebuilding its column family"; "file" => table);
     let mut renewal = RocksRenewal::open(&dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
     let family = renewal.family_of(table)?;
@@ -191,7 +178,7 @@ fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger)
             return Err(beyond_repair(dir, &format!("the SST file {table} of column family {cf} is corrupted")));
         }
         if !renewal.is_read(cf) {
-            read(&renewal, cf, log)?;
+            read(&renewal, cf, cleared, log)?;
         }
         renewal.replace(cf)?;
         info!(log, "rebuilt a column family"; "cf" => %cf);
@@ -203,14 +190,15 @@ fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger)
 pub(super) fn beyond_repair(dir: &DataDir, what: &str) -> Error {
     let store = dir.owner().map_or(0, |owner| owner.store_id);
     let reason = format!(
-        "its KV engine cannot be repaired: {what}; remove the store (tinykv-ctl store remove {store} --force), and \
-         start with an empty directory to join as a new store"
+        "its KV engine cannot be repaired: {what}; restore the files. If they are gone and other stores have the data, \
+         remove the store (tinykv-ctl store remove {store} --force), and start with \
+         an empty directory to join as a new store"
     );
     Error::DataDir { path: dir.path().to_path_buf(), reason }
 }
 
-/// Reads what can be read, and gives up the replicas of which that is not all.
-fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
+/// Reads what can be read, and gives up the `cleared` replicas.
+fn read(renewal: &RocksRenewal, cf: Cf, cleared: &[RegionLocalState], log: &Logger) -> Result<()> {
     let states = region_states(renewal.engine()).map_err(raftstore_error)?;
     let parts = kept_ranges(states);
     let ranges: Vec<(Bytes, Bytes)> = parts.iter().map(|part| part.range.clone()).collect();
@@ -221,8 +209,13 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
         error!(log, "data in a corrupted SST file is lost on this store"; "region" => region,
             "start_key" => hex(&part.range.0), "end_key" => hex(&part.range.1));
     }
-    let lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.clone());
-    mark_unavailable(renewal.engine(), lost).map_err(raftstore_error)?;
+    let mut lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.as_ref());
+    if lost.any(|lost| cleared.iter().all(|record| record.region != lost.region)) {
+        return Err(Error::Raftstore(
+            "more data became unreadable during the repair; start the store again".to_owned(),
+        ));
+    }
+    mark_unavailable(renewal.engine(), cleared.iter().cloned()).map_err(raftstore_error)?;
     Ok(pairs.finish()?)
 }
 
@@ -230,7 +223,6 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
 mod tests {
     use prost::Message;
     use proto::metapb::{Peer, Region};
-    use proto::raft_serverpb::RegionLocalState;
     use storage::{Durability, Engine, WriteBatch};
 
     use super::*;
@@ -248,7 +240,7 @@ mod tests {
             RocksEngine::open(dir.kv(), RocksOptions::kv()).unwrap().write(batch, Durability::Sync).unwrap();
             fs::create_dir_all(dir.raft()).unwrap();
             fs::write(data.path().join(engine).join(ACCEPT_LOSS), "").unwrap();
-            let result = repair(&dir, RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
+            let result = check_consent(&dir, &RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
             assert_eq!(result.is_ok(), is_allowed, "{engine}, {peers} peers: {result:?}");
         }
     }

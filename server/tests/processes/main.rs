@@ -63,6 +63,7 @@ mod bank;
 mod certificates;
 mod change_feed;
 mod command_line;
+mod common_cause;
 mod contention;
 mod crash;
 mod ctl;
