@@ -94,6 +94,7 @@ pub(crate) fn interrupt_start(sim: &mut Simulation, store: u64) -> bool {
 pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
     sim.start_feed_check(store);
     sim.note_return(store);
+    sim.repeat_consent(store);
 }
 
 /// Called when a region's data on a store reflects exactly the entries up to `applied`.
@@ -124,7 +125,7 @@ pub(crate) fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
 
 /// Whether a store must neither restart nor get new peers yet.
 pub(crate) fn is_absent(sim: &Simulation, store: u64) -> bool {
-    sim.is_absent(store)
+    sim.is_absent(store) || sim.stores.get(&store).is_some_and(|it| it.ext.damage.is_some())
 }
 
 /// Whether a store's power has failed during this event, so that its errors are expected.

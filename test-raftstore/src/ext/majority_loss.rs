@@ -1,16 +1,22 @@
 //! Most stores are lost permanently, with their disks. The administrator declares them lost, and the rest recover.
 //!
 //! Data that only they had is gone, so the checkers start afresh. One invariant spans the loss, S-LEFT: a committed
-//! entry stays committed if a surviving store has it on disk.
+//! entry stays committed if a surviving store has it on disk. If the survivors lose their logs too, one must have applied
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message;
 use proto::keyspace::of_region;
 use proto::metapb::Region;
-use proto::raft_serverpb::PeerState;
+use proto::raft_serverpb::{PeerState, RaftApplyState};
+use raftstore::keys;
 use raftstore::region::peer_on_store;
+use storage::Cf;
 
 use crate::ext::ExtEvent;
+use crate::ext::damage::File;
+use crate::rng::SeededRng;
 use crate::sim::checks::applied_state::AppliedStates;
 use crate::sim::checks::quorum::QuorumCheck;
 use crate::sim::checks::region_history::RegionHistory;
@@ -27,17 +33,25 @@ const PATIENCE: u64 = 31_000_000;
 /// The virtual microseconds over which stores are declared lost, and in which survivors may crash.
 const TURMOIL: u64 = 15_000_000;
 
-/// The index and term of each region's last committed entry that survives.
+/// The index and term of each region's last committed entry that survives. Without a log, the term is 0.
 pub(crate) type SurvivingEntries = BTreeMap<u64, (u64, u64)>;
 
 impl Simulation {
     /// Removes most stores, unless that would leave a region without a complete replica.
     pub(crate) fn lose_most_stores(&mut self) -> Result<(), Broken> {
-        let lost = self.draw_lost();
+        let mut lost = self.draw_lost();
         if lost.is_empty() {
             return Ok(());
         }
-        let left = self.committed_and_left(&lost);
+        for damage in self.stores.values_mut().filter_map(|store| store.ext.damage.as_mut()) {
+            damage.until = Some(self.clock.now());
+        }
+        let left = if self.settings.ext.combined && SeededRng::stream(self.seed, "lost logs").chance(400) {
+            lost = lost.into_iter().take(1).collect();
+            self.lose_all_logs(&lost)?
+        } else {
+            self.committed_and_left(&lost)
+        };
         for id in &lost {
             self.power_fails(*id, 0, SimStore::crash);
             self.lost.extend(self.stores.remove_entry(id));
@@ -54,6 +68,31 @@ impl Simulation {
         self.scheduler.run_by_itself(false);
         self.ext.surviving = Some(left);
         Ok(())
+    }
+
+    /// The survivors lose their logs, and the administrator accepts that. Returns the highest applied indexes.
+    fn lose_all_logs(&mut self, lost: &BTreeSet<u64>) -> Result<SurvivingEntries, Broken> {
+        let mut highest = SurvivingEntries::new();
+        let regions = self.newest_regions();
+        for id in Vec::from_iter(self.stores.keys().copied().filter(|id| !lost.contains(id))) {
+            self.stores.entry(id).and_modify(|it| (it.ext.damage, it.ext.is_loss_accepted) = (None, true));
+            self.damage(id, &File::Log, None)?;
+            let (store, states) = (&self.stores[&id], self.stores[&id].region_states());
+            let whole = states.iter().filter(|state| state.state() == PeerState::Normal);
+            for own in whole.filter_map(|state| state.region.as_ref()).filter(|own| is_member(&regions, own, id)) {
+                let record = store.engines.kv.durable(Cf::Raft, &keys::apply_state(own.id)).unwrap_or_default();
+                let applied = RaftApplyState::decode(record).expect("invariant: an apply state decodes").applied_index;
+                let (index, _) = highest.entry(own.id).or_default();
+                *index = applied.max(*index);
+            }
+        }
+        Ok(highest)
+    }
+
+    /// A store forgets the administrator's consent when it stops.
+    pub(crate) fn repeat_consent(&self, store: u64) {
+        let store = self.stores.get(&store).filter(|store| store.ext.is_loss_accepted);
+        store.into_iter().flat_map(|store| &store.running).for_each(|running| running.parts.router.accept_loss());
     }
 
     /// Draws at least half of the stores. The survivors have a complete replica of each region, and no stale peer,
@@ -157,7 +196,9 @@ impl Simulation {
         for (region, (index, term)) in
             self.ext.surviving.iter().flatten().filter(|(region, _)| !self.ext.merges.is_absorbed(**region))
         {
-            let has = |peer: &PeerView| peer.log.term(*index).map_or(peer.truncated >= *index, |own| own == *term);
+            let has = |peer: &PeerView| {
+                peer.log.term(*index).filter(|_| *term != 0).map_or(peer.truncated >= *index, |own| own == *term)
+            };
             let peers: Vec<&PeerView> = self.view.region(*region).collect();
             if peers.is_empty() || !peers.iter().all(|peer| has(peer)) {
                 let details = format!(

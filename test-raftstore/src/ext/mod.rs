@@ -14,12 +14,14 @@
 //! | `auto_schedule` | automatic placement | `--auto-schedule` |
 //! | `partitions` | cut links to the scheduler and to clients | the two campaigns above |
 //! | `majority_loss` | the permanent loss of most stores | `--majority-loss` |
+//! | `damage` | stores that wait for the repair of a corrupted file | `--all` |
 //! | [`swarm`] | a random subset of all features | `--all` |
 //! | [`crash_points`] | a crash at every disk operation | its own test |
 
 pub mod admin_errors;
 mod auto_schedule;
 pub mod crash_points;
+mod damage;
 mod feeds;
 pub(crate) mod hooks;
 mod key_shapes;
@@ -96,6 +98,9 @@ pub(crate) struct StoreState {
     watch: Option<crash_points::Watch>,
     /// The free space of its disk, while that is scarce.
     free_bytes: Option<u64>,
+    damage: Option<damage::Damage>,
+    /// Whether the administrator lets it continue without its log, at every start.
+    is_loss_accepted: bool,
 }
 
 /// An event that an extension has scheduled for itself.

@@ -37,7 +37,9 @@ impl Simulation {
         {
             return Ok(());
         }
-        match self.scheduler.admits_elsewhere(store, now_ms) {
+        // A store that waits for its repair reports itself as stopped.
+        let has_stopped = self.scheduler.call(|it| Some(it.stores().get(store).ok()?.stats.as_ref()?.is_stopping));
+        match has_stopped.flatten() != Some(true) && self.scheduler.admits_elsewhere(store, now_ms) {
             false => Ok(()),
             true => {
                 let details = format!("the scheduler registered a copy of store {store} while the original is running");

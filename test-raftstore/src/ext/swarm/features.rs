@@ -55,6 +55,7 @@ features! {
 
     StoreOutage "store-outage" 400,
     LostLog "lost-log" 200,
+    CommonCause "common-cause" 250,
     Crashes "crash" 450,
     Partitions "partition" 400,
     LossyNetwork "lossy-network" 350,

@@ -44,7 +44,7 @@ impl Overlaps {
         let any = |holds: &dyn Fn(&SimStore) -> bool| stores.iter().any(|store| holds(store));
         let has_state =
             |state| any(&|store| of_region(&store.region_states(), region.id).is_some_and(|it| it.state() == state));
-        let is_repairing = |cause| self.run.features.has(cause) && has_state(PeerState::Unavailable);
+        let is_repairing = |cause| self.run.features.has(cause) && any(&|store| store.ext.damage.is_some());
         let has_failed = |store: &SimStore| self.failed.contains(&(store.id, store.incarnation));
         let states = [
             (Feature::Keyspaces, proto::keyspace::of_region(region).is_some()),
@@ -55,6 +55,7 @@ impl Overlaps {
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, is_repairing(Feature::LogRepair)),
             (Feature::LostLog, is_repairing(Feature::LostLog)),
+            (Feature::CommonCause, is_repairing(Feature::CommonCause)),
             (Feature::Crashes, any(&|store| store.running.is_none() && !store.is_kept_down && !has_failed(store))),
             (Feature::StoreOutage, any(&|store| self.run.outage.get() == Some(store.id))),
             (Feature::Partitions, any(&|from| any(&|to| sim.network.is_cut(from.id, to.id)))),

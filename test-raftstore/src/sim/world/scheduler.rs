@@ -98,7 +98,7 @@ fn admit_newer(regions: &RegionTree, region: &RegionInfo) -> scheduler::state::R
 }
 
 /// The response to a peer that has no leader.
-fn known(cluster: &Cluster<MemEngine>, asked: &Region) -> KnownRegion {
+pub(crate) fn known(cluster: &Cluster<MemEngine>, asked: &Region) -> KnownRegion {
     let known = cluster.regions().get(asked.id).map(|region| region.meta.clone());
     let region = known.unwrap_or_else(|| Region { id: asked.id, ..Default::default() });
     let (removed, there): (Vec<_>, Vec<_>) = cluster.stores().iter().partition(|store| store.is_tombstone());

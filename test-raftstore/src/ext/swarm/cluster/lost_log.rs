@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::log_repair::{corrupt_log, may_lose_log, pending_repair};
+use super::log_repair::corrupt_log;
 use super::{Pace, note};
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
@@ -35,7 +35,7 @@ impl LostLog {
         let behind = sim.view.peers.values().filter(|peer| peer.key.store == lagging && peer.applied > 0);
         let ahead = behind.flat_map(|it| sim.view.region(it.key.region).filter(move |peer| peer.commit > it.last));
         let stores = Vec::from_iter(ahead.map(|peer| peer.key.store));
-        self.pace.rng.pick(&stores).copied().filter(|store| may_lose_log(sim, *store))
+        self.pace.rng.pick(&stores).copied()
     }
 }
 
@@ -57,9 +57,5 @@ impl Workload for LostLog {
         sim.crash(BTreeSet::from([lagging]), rng.within(10_000..=100_000))?;
         let intact = stores.into_iter().filter(|store| ![victim, lagging].contains(store));
         sim.crash(intact.collect(), rng.within(800_000..=2_000_000))
-    }
-
-    fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
-        pending_repair(sim)
     }
 }

@@ -1,5 +1,6 @@
 //! The workloads that act on stores and the scheduler directly, instead of through a client.
 
+mod common_cause;
 mod full_disks;
 mod jobs;
 mod log_repair;
@@ -30,8 +31,11 @@ use crate::view::PeerView;
 pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Workload>> {
     let seed = sim.seed;
     let pace = |feature: Feature, millis| Pace::new(SeededRng::stream(seed, feature.name()), millis);
-    let mut all: Vec<Box<dyn Workload>> =
-        vec![Box::new(scheduling::Scheduling::new(sim, run)), Box::new(jobs::Jobs::new(seed, run))];
+    let mut all: Vec<Box<dyn Workload>> = vec![
+        Box::new(scheduling::Scheduling::new(sim, run)),
+        Box::new(jobs::Jobs::new(seed, run)),
+        Box::new(log_repair::Repairs::new(seed)),
+    ];
     let split_millis = if run.features.has(Feature::Merges) { 400 } else { 900 };
     for feature in run.features.iter() {
         all.push(match feature {
@@ -43,6 +47,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
             Feature::LostLog => Box::new(lost_log::LostLog::new(pace(feature, 500..=3_000))),
+            Feature::CommonCause => Box::new(common_cause::CommonCause::new(pace(feature, 500..=3_500))),
             Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 1_500..=6_000))),
             Feature::FullDisks => Box::new(full_disks::FullDisks::new(pace(feature, 100..=1_500))),
             _ => continue,
@@ -100,10 +105,11 @@ pub(super) fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> b
 
 /// Whether every configuration that a running replica uses has a quorum of intact replicas without `store`.
 fn is_dispensable(sim: &Simulation, store: u64) -> bool {
-    let corrupted = replicas_in(sim, PeerState::Unavailable);
+    let mut corrupted = Vec::from_iter(replicas_in(sim, PeerState::Unavailable).into_iter().map(|(store, _)| store));
+    corrupted.extend(sim.stores.values().filter(|it| it.ext.damage.is_some()).map(|it| it.id));
     let is_intact = |region: u64, voter: u64| {
         let host = sim.view.stores.get(&(region, voter));
-        host.is_some_and(|host| *host != store && corrupted.iter().all(|(other, _)| other != host))
+        host.is_some_and(|host| *host != store && !corrupted.contains(host))
     };
     let has_other_replica =
         |region: u64| sim.view.region(region).any(|peer| peer.key.store != store && peer.applied > 0);
