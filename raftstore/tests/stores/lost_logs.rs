@@ -6,6 +6,7 @@ use raftstore::{
     ext::recovery::{
         clearance::{Clearance, check_log},
         mark_unavailable,
+        reinstate::{lost_in_rebuild, reinstate},
         repair::{discard_log, fence_unknown_peers},
     },
     store::{Layout, region_states},
@@ -99,8 +100,11 @@ fn a_replica_with_incomplete_data_never_continues() {
     for store in stores {
         lose_log(&mut cluster, store);
         cluster.start(store);
-        accept_loss(&mut cluster, store);
     }
+    stores[..2].iter().for_each(|store| accept_loss(&mut cluster, *store));
+    cluster.tick(LONG);
+    assert_eq!(cluster.leader(), None, "its files may yet be restored");
+    accept_loss(&mut cluster, stores[2]);
     assert_eq!(cluster.elect(None), stores[1]);
 }
 
@@ -127,29 +131,25 @@ fn a_repair_is_cleared_by_a_committed_removal() {
     let (kv, first) = (cluster.store(sick).engines.kv.clone(), cluster.regions[0].clone());
     check_log(&cluster.store(sick).engines).unwrap();
     assert!(matches!(check_log(&Engines { kv: kv.clone(), raft: MemEngine::new() }), Err(Error::LogLost(_))));
-    assert_eq!(Clearance::for_column_family(&kv, Cf::Raw).unwrap().pending(), []);
-    kv.damage_pairs(Cf::Raw, b"a", b"b");
     [second, third].into_iter().for_each(|store| cluster.start(store));
     cluster.elect(None);
-    let grown = must_change(&mut cluster, change(LEARN, Peer { id: 700, store_id: 4, ..Default::default() }));
+    let store_id = cluster.add_store();
+    let grown = must_change(&mut cluster, change(LEARN, Peer { id: 700, store_id, ..Default::default() }));
     let own = cluster.header(sick).peer;
     let shrunk = must_change(&mut cluster, change(REMOVE, own));
-    // The scheduler's view; whether it clears a new log, and the rebuild of a column family.
+    // The scheduler's view, and whether it clears a new log.
     for (region, removed_stores, expected) in [
-        (&first, vec![], [false, false]),
-        (&grown, vec![second], [false, false]),
-        (&Region { id: first.id, ..Default::default() }, vec![], [false, false]),
-        (&first, vec![second, third], [true, false]),
-        (&first, vec![second, sick], [false, false]),
-        (&shrunk, vec![], [true, true]),
+        (&first, vec![], false),
+        (&grown, vec![second], false),
+        (&Region { id: first.id, ..Default::default() }, vec![], false),
+        (&first, vec![second, third], true),
+        (&first, vec![second, sick], false),
+        (&shrunk, vec![], true),
     ] {
         let known = KnownRegion { region: region.clone(), removed_stores, ..Default::default() };
-        let cleared = [Clearance::for_log(&kv), Clearance::for_column_family(&kv, Cf::Raw)].map(|clearance| {
-            let mut clearance = clearance.unwrap();
-            clearance.on_region_known(&known);
-            !clearance.heartbeat().damaged_regions_id.contains(&first.id)
-        });
-        assert_eq!(cleared, expected, "{known:?}");
+        let mut clearance = Clearance::for_log(&kv).unwrap();
+        clearance.on_region_known(&known);
+        assert_eq!(!clearance.heartbeat().damaged_regions_id.contains(&first.id), expected, "{known:?}");
     }
 }
 
@@ -162,4 +162,22 @@ fn an_old_copy_does_not_vote_as_a_peer_that_it_never_knew() {
     [lagging, copy].into_iter().for_each(|store| cluster.start(store));
     cluster.tick(LONG);
     assert_eq!((cluster.leader(), reported(&cluster, copy).len()), (None, 2));
+}
+
+#[test]
+fn a_replica_is_reinstated_only_from_readable_files() {
+    let (mut cluster, stores) = cluster();
+    let id = cluster.regions[0].id;
+    for store in stores {
+        let kv = cluster.store(store).engines.kv.clone();
+        let intact = kv.copied();
+        kv.damage_pairs(Cf::Raw, b"a", b"b");
+        let (corrupted, lost) = (kv.copied(), lost_in_rebuild(&kv, Cf::Raw).unwrap());
+        assert_eq!(lost.len(), 1);
+        mark_unavailable(&kv, lost.into_iter()).unwrap();
+        assert_eq!([&corrupted, &intact, &intact].map(|old| reinstate(&kv, old, id).unwrap()), [false, true, false]);
+        cluster.start(store);
+    }
+    cluster.elect(None);
+    assert!(cluster.must_get("a").is_some() && cluster.must_get("c").is_some());
 }

@@ -1,4 +1,4 @@
-//! Keeps a damaged store stopped until its repair is safe. [`Clearance`] decides; this module talks to the scheduler.
+//! Keeps a store stopped until it may reset its Raft log. [`Clearance`] decides; this module talks to the scheduler.
 //!
 //! Owner: the start-up task. Invariant: it writes nothing to the data directory.
 
@@ -42,15 +42,16 @@ pub(super) struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// Waits until no region needs the affected replicas, or the operator accepts the `loss`.
+    /// Waits until no region needs the affected replicas, or the operator accepts the loss.
     ///
     /// # Errors
     /// Waiting is futile: a region has no other replica, the store was removed, or the directory is an old copy.
-    pub(super) async fn wait(&self, mut clearance: Clearance, damage: &str, loss: &str) -> Result<()> {
+    pub(super) async fn wait(&self, mut clearance: Clearance, damage: &str) -> Result<()> {
         let data = &self.config.storage.data_dir;
         let remedy = format!(
             "Nothing was changed: to lose no data, restore the files and restart the store. If they are gone, restore \
-             a backup, or copy the data directory and create the file {} on every affected store, to continue {loss}",
+             a backup, or copy the data directory and create the file {} on every affected store, to continue from \
+             the highest applied state, without the writes that only the lost logs had",
             data.join(ACCEPT_LOSS).display()
         );
         let refuse =

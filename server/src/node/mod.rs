@@ -21,6 +21,8 @@ mod garbage;
 mod guard;
 mod health;
 mod inbox;
+#[cfg(feature = "rocksdb")]
+mod kept_engines;
 mod load;
 mod member_status;
 #[cfg(feature = "rocksdb")]

@@ -12,10 +12,10 @@ use storage::engine::folder::ACCEPT_LOSS;
 use storage::raw::WallClock;
 use storage::{Cf, Engine, Reader, RocksEngine, RocksOptions};
 
-use super::clearance::Gate;
+use super::clearance::{Gate, is_loss_accepted};
 use super::reclaimer::{Reclaimer, has_space};
 use super::replicated::{self, EngineExtras, Membership};
-use super::{Node, Ports, raft_log, repair, standalone};
+use super::{Node, Ports, kept_engines, raft_log, repair, standalone};
 use crate::clock::SystemClock;
 use crate::config::Settings;
 use crate::data_dir::{DataDir, Kind, Owner};
@@ -72,13 +72,16 @@ pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node>
     ports.readiness().set_not_ready(OPENING);
     let store_id = dir.owner().map_or(0, |owner| owner.store_id);
     let gate = Gate { store_id, config, scheduler: &scheduler, readiness: ports.readiness(), log };
-    let mut dir = repair::repair_kv(dir, kv_options(settings), &gate).await?;
+    let (options, logger) = (kv_options(settings), log.clone());
+    let mut dir = blocking(move || repair::repair_kv(&dir, options, &logger).map(|()| dir)).await?;
     let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| repair::kv_error(&dir, error))?;
     let mut raft_options = RocksOptions::raft_log();
     raft_options.max_open_files = FileBudget::of_process().log_tables(raft_options.max_open_files);
     if dir.owner().is_some() && kv.get(Cf::Raft, keys::STORE_IDENT)?.is_none() {
         return Err(repair::beyond_repair(&dir, "the store's identity and its acknowledged writes are missing"));
     }
+    let (data, engine, options, logger) = (dir.path().to_owned(), kv.clone(), kv_options(settings), log.clone());
+    blocking(move || kept_engines::reinstate_replicas(&data, &engine, &options, &logger)).await?;
     let raft = raft_log::open(&dir, &kv, raft_options, &gate).await?;
     let engines = Engines { kv: kv.clone(), raft: raft.clone() };
     let ident = replicated::identity(&engines, &scheduler, log).await?;
@@ -87,8 +90,13 @@ pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node>
         vec![("kv", Arc::new(kv.clone())), ("raft", Arc::new(raft.clone()))];
     let reclaimer = Reclaimer::start(vec![kv.clone(), raft.clone()], config, log)?;
     let membership = Membership { ident, scheduler, scheduler_away };
+    if is_loss_accepted(dir.path()) {
+        kept_engines::retire(dir.path())?;
+    }
+    let mut pruner = tokio::task::JoinSet::new();
+    pruner.spawn(kept_engines::prune_all(dir.path().to_owned(), kv.clone(), log.clone()));
     let node = replicated::start(ports, engines, membership, extras, settings, log, move || {
-        drop(reclaimer);
+        drop((reclaimer, pruner));
         // Raft first: nothing that the data has seen may be missing from the log.
         raft.sync()?;
         kv.flush()?;

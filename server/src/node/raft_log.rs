@@ -43,8 +43,7 @@ pub(super) async fn open(
     let raft = match opened.await {
         Err(Error::RaftLog(damage)) => {
             let clearance = Clearance::for_log(kv).map_err(raftstore_error)?;
-            let loss = "from the highest applied state, without the writes that only the lost logs had";
-            gate.wait(clearance, &format!("its Raft log is corrupted: {damage}"), loss).await?;
+            gate.wait(clearance, &format!("its Raft log is corrupted: {damage}")).await?;
             fence_old_copy(&data, kv, last_start.is_some(), gate).await?;
             let (data, kv, log) = (data.clone(), kv.clone(), gate.log.clone());
             blocking(move || reset(&data, kv, options, last_start, &log)).await?
@@ -69,7 +68,14 @@ fn verify(data: &Path, kv: RocksEngine, options: RocksOptions, store_id: u64) ->
     if !path.join("CURRENT").exists() || !has_log(&path).map_err(Error::io("read", &path))? {
         return lost("is incomplete");
     }
-    let raft = RocksEngine::open_read_only(&path, options).map_err(|error| as_log_error(error.into()))?;
+    let raft = match RocksEngine::open_read_only(&path, options.clone()) {
+        // Reading a torn WAL may need a temporary directory, which a start must not depend on.
+        Err(storage::Error::Io { .. } | storage::Error::DiskFull { .. }) => {
+            RocksEngine::open_within(&path, &options, &|_| false)
+        }
+        opened => opened,
+    };
+    let raft = raft.map_err(|error| as_log_error(error.into()))?;
     let read = |key| raft.get(Cf::Default, key).map_err(|error| as_log_error(error.into()));
     read(keys::STORE_START)?;
     if read(keys::STORE_IDENT)?.is_none() && (note.is_some() || is_loss_accepted(data)) {
@@ -120,6 +126,7 @@ fn reset(
     last_start: Option<u64>,
     log: &Logger,
 ) -> Result<RocksEngine> {
+    super::kept_engines::retire(data)?;
     replace_file(data, NOTE, RAFT_LOG)?;
     let path = data.join(RAFT_LOG);
     let aside = (1..).map(|number| data.join(format!("raft.damaged-{number}"))).find(|path| !path.exists());

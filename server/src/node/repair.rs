@@ -2,8 +2,8 @@
 //! [`raftstore::ext::recovery::repair`] decides.
 //!
 //! **An SST file of the KV engine.** A compaction that reaches it makes RocksDB read-only. The store notes the file and
-//! restarts ([`crate::process`]). The start rebuilds the column family from its readable part, once the regions that
-//! would lose data have removed this store's replicas (`clearance.rs`).
+//! restarts ([`crate::process`]). The start rebuilds the column family from its readable part. Replicas that lose
+//! data become unavailable, which `kept_engines.rs` can undo.
 //!
 //! **The Raft engine.** The store restarts in the same way, and `raft_log.rs` takes over.
 //!
@@ -19,8 +19,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use proto::raft_serverpb::{PeerState, RegionLocalState};
-use raftstore::ext::recovery::clearance::Clearance;
 use raftstore::ext::recovery::mark_unavailable;
+use raftstore::ext::recovery::reinstate::lost_in_rebuild;
 use raftstore::ext::recovery::repair::kept_ranges;
 use raftstore::store::region_states;
 use slog::{Logger, error, info, warn};
@@ -32,8 +32,7 @@ use storage::{Cf, RocksEngine, RocksOptions};
 
 use super::addresses::was_only_store;
 use super::bootstrap::raftstore_error;
-use super::clearance::Gate;
-use super::open::blocking;
+use super::kept_engines;
 use crate::data_dir::{DataDir, NOTE, RAFT_LOG, replace_file};
 use crate::{Error, Result};
 
@@ -79,37 +78,25 @@ pub(super) fn remove_marker(data: &Path, name: &str) -> Result<()> {
 /// Gets rid of the corrupted SST file that the note names, if it names one.
 ///
 /// # Errors
-/// Its column family cannot be rebuilt; those of [`Gate::wait`], the engine and the disk.
-pub(super) async fn repair_kv(dir: DataDir, options: RocksOptions, gate: &Gate<'_>) -> Result<DataDir> {
-    let table = read_note(dir.path())?.filter(|note| note != RAFT_LOG && note != REPORTED);
-    let (noted, survey_options, log) = (table.clone(), options.clone(), gate.log.clone());
-    let (dir, clearance) = blocking(move || {
-        check_consent(&dir, &survey_options, &log)?;
-        let clearance = noted.map_or(Ok(None), |table| survey(&dir, &table, survey_options))?;
-        Ok((dir, clearance))
-    })
-    .await?;
-    let Some(table) = table else { return Ok(dir) };
-    let cleared = clearance.as_ref().map(Clearance::records).unwrap_or_default();
-    if let Some(clearance) = clearance {
-        let damage = format!("its SST file {} is corrupted", dir.kv().join(&table).display());
-        gate.wait(clearance, &damage, "without these replicas; a region with no readable one stays unavailable")
-            .await?;
+/// Its column family cannot be rebuilt; the engine or the disk fails.
+pub(super) fn repair_kv(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
+    check_consent(dir, &options, log)?;
+    kept_engines::adopt_restored_files(dir.path())?;
+    let Some(table) = read_note(dir.path())?.filter(|note| note != RAFT_LOG && note != REPORTED) else { return Ok(()) };
+    let lost = survey(dir, &table, options.clone())?;
+    if !lost.is_empty() {
+        kept_engines::keep(dir.path(), &Vec::from_iter(lost.iter().flat_map(|it| &it.region).map(|region| region.id)))?;
     }
-    let log = gate.log.clone();
-    blocking(move || {
-        renew_family(&dir, &table, &cleared, options, &log)?;
-        remove_marker(dir.path(), NOTE).map(|()| dir)
-    })
-    .await
+    renew_family(dir, &table, &lost, options, log)?;
+    remove_marker(dir.path(), NOTE)
 }
 
-/// The replicas that a rebuild would give up. `None` if it is past that step, or will not reach it.
-fn survey(dir: &DataDir, table: &str, options: RocksOptions) -> Result<Option<Clearance>> {
+/// The replicas that a rebuild has yet to give up.
+fn survey(dir: &DataDir, table: &str, options: RocksOptions) -> Result<Vec<RegionLocalState>> {
     let renewal = RocksRenewal::open(&dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
     let family = renewal.family_of(table)?;
     let family = family.filter(|cf| *cf != Cf::Raft && renewal.is_replaceable(*cf) && !renewal.is_read(*cf));
-    family.map(|cf| Clearance::for_column_family(renewal.engine(), cf)).transpose().map_err(raftstore_error)
+    family.map_or(Ok(Vec::new()), |cf| lost_in_rebuild(renewal.engine(), cf)).map_err(raftstore_error)
 }
 
 /// Refuses an [`ACCEPT_LOSS`] in an engine's directory that could let a replica vote with a shortened history.
@@ -166,7 +153,7 @@ pub(super) fn kv_error(dir: &DataDir, error: Error) -> Error {
 fn renew_family(
     dir: &DataDir,
     table: &str,
-    cleared: &[RegionLocalState],
+    surveyed: &[RegionLocalState],
     options: RocksOptions,
     log: &Logger,
 ) -> Result<()> {
@@ -178,7 +165,7 @@ fn renew_family(
             return Err(beyond_repair(dir, &format!("the SST file {table} of column family {cf} is corrupted")));
         }
         if !renewal.is_read(cf) {
-            read(&renewal, cf, cleared, log)?;
+            read(&renewal, cf, surveyed, log)?;
         }
         renewal.replace(cf)?;
         info!(log, "rebuilt a column family"; "cf" => %cf);
@@ -197,8 +184,8 @@ pub(super) fn beyond_repair(dir: &DataDir, what: &str) -> Error {
     Error::DataDir { path: dir.path().to_path_buf(), reason }
 }
 
-/// Reads what can be read, and gives up the `cleared` replicas.
-fn read(renewal: &RocksRenewal, cf: Cf, cleared: &[RegionLocalState], log: &Logger) -> Result<()> {
+/// Reads what can be read, and gives up the `surveyed` replicas.
+fn read(renewal: &RocksRenewal, cf: Cf, surveyed: &[RegionLocalState], log: &Logger) -> Result<()> {
     let states = region_states(renewal.engine()).map_err(raftstore_error)?;
     let parts = kept_ranges(states);
     let ranges: Vec<(Bytes, Bytes)> = parts.iter().map(|part| part.range.clone()).collect();
@@ -210,12 +197,12 @@ fn read(renewal: &RocksRenewal, cf: Cf, cleared: &[RegionLocalState], log: &Logg
             "start_key" => hex(&part.range.0), "end_key" => hex(&part.range.1));
     }
     let mut lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.as_ref());
-    if lost.any(|lost| cleared.iter().all(|record| record.region != lost.region)) {
+    if lost.any(|lost| surveyed.iter().all(|record| record.region != lost.region)) {
         return Err(Error::Raftstore(
             "more data became unreadable during the repair; start the store again".to_owned(),
         ));
     }
-    mark_unavailable(renewal.engine(), cleared.iter().cloned()).map_err(raftstore_error)?;
+    mark_unavailable(renewal.engine(), surveyed.iter().cloned()).map_err(raftstore_error)?;
     Ok(pairs.finish()?)
 }
 

@@ -81,6 +81,7 @@ async fn accept_loss(cluster: &mut Cluster, key: &str) {
         cluster.start_store(store);
     }
     wait_value(cluster, key).await;
+    run(cluster, &["scheduler", "set", "repair", "on"]);
     wait_until("three voters in each region", BOUND, || async {
         let regions = cluster.regions().await;
         let is_whole = regions.iter().all(|(it, _)| it.peers.iter().filter(|peer| peer.role == 0).count() == 3);
@@ -111,8 +112,16 @@ async fn restoring_a_corrupted_sst_file_is_enough() {
         fs::write(&file, vec![0x5a; contents.len()]).expect("corrupt a table");
         (file, contents)
     });
-    start_damaged(&mut cluster).await;
+    (0..3).for_each(|store| cluster.start_store(store));
+    wait_until("the stores to run without the region", BOUND, || async {
+        let health = String::from_utf8_lossy(&ctl(&cluster, &["--json", "health"]).stdout).into_owned();
+        if health.matches("replica-corrupted").count() == 3 { Ok(()) } else { Err(health) }
+    })
+    .await;
+    assert!(intact.iter().all(|(file, _)| !file.exists()), "the column family is rebuilt");
     restore(&mut cluster, intact).await;
+    cluster.wait_serving(BOUND).await;
+    assert!((0..3).all(|store| !cluster.data_dir(store).join("kv.damaged-1").exists()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,19 +1,20 @@
-//! A stopped store with a corrupted Raft log or SST file, which waits until the production code clears its repair.
+//! Corrupted Raft logs and SST files, which the production code repairs, and which an operator may restore later.
 //!
-//! The disks stay intact until the repair, so taking the damage back is the operator who restores the files.
+//! A corrupted log stays intact until its reset, so restoring it only ends the store's wait.
 //!
 //! Owner: the store's [`StoreState`](super::StoreState). Invariant: a store with a [`Damage`] does not start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::metapb::Region;
-use proto::raft_serverpb::RegionLocalState;
+use proto::raft_serverpb::PeerState;
 use raftstore::Engines;
 use raftstore::ext::recovery::clearance::Clearance;
 use raftstore::ext::recovery::mark_unavailable;
+use raftstore::ext::recovery::reinstate::{lacks_data, lost_in_rebuild, reinstate};
 use raftstore::ext::recovery::repair::discard_log;
-use storage::Cf;
 use storage::engine::mem::MemFault;
+use storage::{Cf, Durability, WriteBatch};
 
 use crate::clock::VirtualTime;
 use crate::rng::SeededRng;
@@ -32,10 +33,12 @@ pub(super) enum File {
     Table(Cf, Box<Region>),
 }
 
+/// By region: when its SST file is restored, and the KV engine from before the rebuild.
+pub(super) type Kept = BTreeMap<u64, (VirtualTime, SimDisk)>;
+
+/// A corrupted log.
 pub(super) struct Damage {
     pub(super) clearance: Clearance,
-    /// The replicas in a corrupted SST file; `None` for the log.
-    unreadable: Option<Vec<RegionLocalState>>,
     /// When the files are restored, if ever.
     pub(super) until: Option<VirtualTime>,
 }
@@ -53,22 +56,46 @@ impl Simulation {
         self.crash(BTreeSet::from([id]), 0)?;
         let Some(store) = self.stores.get_mut(&id).filter(|store| store.ext.damage.is_none()) else { return Ok(()) };
         let kv = store.engines.kv.copied();
-        let clearance = match file {
-            File::Log => Clearance::for_log(&kv),
-            File::Table(cf, region) => {
-                let end = if region.end_key.is_empty() { &[0xff; 64][..] } else { &region.end_key };
-                kv.engine().damage_pairs(*cf, &region.start_key, end);
-                Clearance::for_column_family(&kv, *cf)
-            }
+        let File::Table(cf, region) = file else {
+            store.ext.damage = Some(Damage { clearance: Clearance::for_log(&kv).map_err(failed(id))?, until });
+            return Ok(());
         };
-        let clearance = clearance.map_err(failed(id))?;
-        let unreadable = matches!(file, File::Table(..)).then(|| clearance.records());
-        store.ext.damage = Some(Damage { clearance, unreadable, until });
+        let corrupted = kv.copied();
+        let end = if region.end_key.is_empty() { &[0xff; 64][..] } else { &region.end_key[..] };
+        corrupted.engine().damage_pairs(*cf, &region.start_key, end);
+        let lost = lost_in_rebuild(&corrupted, *cf).map_err(failed(id))?;
+        let mut removal = WriteBatch::new();
+        for own in lost.iter().filter(|it| it.state() != PeerState::Unavailable).flat_map(|it| &it.region) {
+            removal.delete_range(*cf, own.start_key.clone(), own.end_key.clone());
+            store.ext.kept.extend(until.map(|until| (own.id, (until, kv.clone()))));
+        }
+        store.before_repairs.push(Engines { kv, raft: store.engines.raft.copied() });
+        store.engines.kv.engine().faults().clear();
+        mark_unavailable(&store.engines.kv, lost.into_iter()).map_err(failed(id))?;
+        store.engines.kv.write_directly(removal, Durability::Sync).map_err(|error| failed(id)(error.into()))
+    }
+
+    /// The operator restores a store's SST files if their time has come, and restarts it.
+    fn restore_tables(&mut self, id: u64) -> Result<(), Broken> {
+        let Some(store) = self.stores.get_mut(&id) else { return Ok(()) };
+        let due: Kept;
+        (due, store.ext.kept) =
+            std::mem::take(&mut store.ext.kept).into_iter().partition(|(_, (until, _))| *until <= self.clock.now());
+        for (region, (_, old)) in due {
+            if lacks_data(&self.stores[&id].engines.kv, region).map_err(failed(id))? {
+                self.crash(BTreeSet::from([id]), 0)?;
+                let kv = &self.stores[&id].engines.kv;
+                kv.engine().faults().clear();
+                let is_back = reinstate(kv, &old, region).map_err(failed(id))?;
+                self.note("files restored", id, region, vec![("reinstated", u64::from(is_back).into())]);
+            }
+        }
         Ok(())
     }
 
     /// Lets a damaged store poll the scheduler, and starts it once it is repaired or has its files back.
     pub(super) fn poll_damaged(&mut self, id: u64, rng: &mut SeededRng) -> Result<(), Broken> {
+        self.restore_tables(id)?;
         let (now, is_connected) = (self.clock.now(), self.are_connected(Node::Store(id), Node::Scheduler));
         let Some(store) = self.stores.get_mut(&id) else { return Ok(()) };
         let (incarnation, Some(damage)) = (store.incarnation, &mut store.ext.damage) else { return Ok(()) };
@@ -95,10 +122,8 @@ impl Simulation {
         self.note("repair", id, 0, Vec::new());
         let store = self.stores.get_mut(&id).expect("invariant: the victim is a store of the run");
         store.before_repairs.push(Engines { kv: store.engines.kv.copied(), raft: store.engines.raft.copied() });
-        if let Some(unreadable) = store.ext.damage.take().and_then(|damage| damage.unreadable) {
-            store.engines.kv.engine().faults().clear();
-            return mark_unavailable(&store.engines.kv, unreadable.into_iter()).map_err(failed(id));
-        }
+        store.ext.damage = None;
+        store.ext.kept.clear();
         // An uninitialised peer keeps its vote, but may return to the term of that vote: it has acknowledged nothing.
         let initialised = BTreeSet::from_iter(store.regions().iter().map(|region| region.id));
         let loses_term = |region| store.durable().hard_state(region).is_some_and(|it| it.term > 0 && it.vote == 0);

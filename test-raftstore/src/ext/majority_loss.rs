@@ -76,6 +76,7 @@ impl Simulation {
         let regions = self.newest_regions();
         for id in Vec::from_iter(self.stores.keys().copied().filter(|id| !lost.contains(id))) {
             self.stores.entry(id).and_modify(|it| (it.ext.damage, it.ext.is_loss_accepted) = (None, true));
+            self.stores.entry(id).and_modify(|it| it.ext.kept.clear());
             self.damage(id, &File::Log, None)?;
             let (store, states) = (&self.stores[&id], self.stores[&id].region_states());
             let whole = states.iter().filter(|state| state.state() == PeerState::Normal);

@@ -14,7 +14,7 @@
 //! | `auto_schedule` | automatic placement | `--auto-schedule` |
 //! | `partitions` | cut links to the scheduler and to clients | the two campaigns above |
 //! | `majority_loss` | the permanent loss of most stores | `--majority-loss` |
-//! | `damage` | stores that wait for the repair of a corrupted file | `--all` |
+//! | `damage` | corrupted files, and their repair | `--all` |
 //! | [`swarm`] | a random subset of all features | `--all` |
 //! | [`crash_points`] | a crash at every disk operation | its own test |
 
@@ -99,6 +99,7 @@ pub(crate) struct StoreState {
     /// The free space of its disk, while that is scarce.
     free_bytes: Option<u64>,
     damage: Option<damage::Damage>,
+    kept: damage::Kept,
     /// Whether the administrator lets it continue without its log, at every start.
     is_loss_accepted: bool,
 }

@@ -1,4 +1,4 @@
-//! Decides when a store may run a repair that gives up replicas.
+//! Decides when a store may reset its Raft log, which gives up all its replicas.
 //!
 //! The other stores may have the same damage, so a membership list proves nothing. The store stays stopped and reports
 //! the replicas as corrupted, until each region has committed the removal of its replica. Only a live quorum can do
@@ -9,9 +9,9 @@
 use proto::{
     metapb::Region,
     pdpb::StoreStats,
-    raft_serverpb::{PeerState, RegionLocalState, StoreIdent},
+    raft_serverpb::{PeerState, StoreIdent},
 };
-use storage::{Cf, Cursor, Engine};
+use storage::{Cf, Engine};
 
 use super::{repair::log_error, salvage::is_majority_removed};
 use crate::{
@@ -30,8 +30,6 @@ use crate::{
 pub struct Clearance {
     store_id: u64,
     largest_id: u64,
-    /// Whether the repair leaves their applied state, from which a disaster recovery can continue.
-    keeps_data: bool,
     pending: Vec<Region>,
 }
 
@@ -41,37 +39,13 @@ impl Clearance {
     /// # Errors
     /// Those of the engine.
     pub fn for_log<E: Engine>(kv: &E) -> Result<Self> {
-        Self::new(kv, true, |state, _| Ok(!matches!(state, PeerState::Tombstone | PeerState::Unavailable)))
-    }
-
-    /// For the rebuild of a column family, which keeps only the working replicas that are fully readable.
-    ///
-    /// # Errors
-    /// Those of the engine, except for corruption in `cf`.
-    pub fn for_column_family<E: Engine>(kv: &E, cf: Cf) -> Result<Self> {
-        Self::new(kv, false, |state, region| match state {
-            PeerState::Normal | PeerState::Merging => Ok(!is_readable(kv, cf, region)?),
-            PeerState::Unavailable => Ok(kv.get(Cf::Raft, &keys::apply_state(region.id))?.is_some()),
-            PeerState::Applying | PeerState::Tombstone => Ok(false),
-        })
-    }
-
-    fn new<E: Engine>(
-        kv: &E,
-        keeps_data: bool,
-        is_affected: impl Fn(PeerState, &Region) -> Result<bool>,
-    ) -> Result<Self> {
         let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
-        let (mut pending, mut largest_id) = (Vec::new(), ident.store_id);
-        for record in region_states(kv)? {
-            largest_id = largest_id.max(largest_id_in(&record));
-            if let (state, Some(region)) = (record.state(), record.region)
-                && is_affected(state, &region)?
-            {
-                pending.push(region);
-            }
-        }
-        Ok(Self { store_id: ident.store_id, largest_id, keeps_data, pending })
+        let records = region_states(kv)?;
+        let largest_id = records.iter().map(largest_id_in).fold(ident.store_id, u64::max);
+        // An unavailable replica needs its log if it is reinstated.
+        let replicas = records.into_iter().filter(|record| record.state() != PeerState::Tombstone);
+        let pending = replicas.filter_map(|record| record.region).collect();
+        Ok(Self { store_id: ident.store_id, largest_id, pending })
     }
 
     /// The regions to look up at the scheduler. The repair may run once there is none.
@@ -79,17 +53,10 @@ impl Clearance {
         &self.pending
     }
 
-    /// The pending replicas, as [`mark_unavailable`](super::mark_unavailable) takes them.
-    pub fn records(&self) -> Vec<RegionLocalState> {
-        let record = |region: &Region| RegionLocalState { region: Some(region.clone()), ..Default::default() };
-        self.pending.iter().map(record).collect()
-    }
-
     /// Handles the scheduler's record of a pending region.
     pub fn on_region_known(&mut self, known: &KnownRegion) {
-        let is_cleared = |region: &Region| {
-            is_removed(region, self.store_id, known) || (self.keeps_data && is_majority_removed(region, known))
-        };
+        let is_cleared =
+            |region: &Region| is_removed(region, self.store_id, known) || is_majority_removed(region, known);
         // The directory of a removed store is the operator's last resort.
         if !known.removed_stores.contains(&self.store_id) {
             self.pending.retain(|region| region.id != known.region.id || !is_cleared(region));
@@ -114,19 +81,6 @@ pub(super) fn is_removed(region: &Region, store_id: u64, known: &KnownRegion) ->
     let peer_id = |region: &Region| peer_on_store(region, store_id).map(|peer| peer.id);
     (conf_ver(&known.region) > conf_ver(region) && peer_id(&known.region) != peer_id(region))
         || is_merged_away(region, known)
-}
-
-fn is_readable<E: Engine>(kv: &E, cf: Cf, region: &Region) -> Result<bool> {
-    let end = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
-    let mut cursor = kv.passing_cursor(cf, Some(&region.start_key), end)?;
-    cursor.seek_to_first();
-    while cursor.valid() {
-        cursor.next();
-    }
-    match cursor.status() {
-        Err(storage::Error::Corrupted { .. }) => Ok(false),
-        status => Ok(status.map(|()| true)?),
-    }
 }
 
 /// Checks that the log has all that the replicas need to start. A start writes to the Raft engine, after which

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | A replica's data is corrupted | `corruption`, `unavailable`, [`repair`] |
 //! | A store has lost its Raft log | `new_log` |
-//! | Other stores may have the same damage | [`clearance`] |
+//! | Other stores may have the same damage | [`clearance`], [`reinstate`] |
 //! | Most replicas have lost their logs | `salvage` |
 //! | A region has lost its majority | `lost_majority`, `replica_query`, `split` |
 //! | Data that is about to be deleted may have no other copy | `last_copies`, [`quarantine`] |
@@ -18,6 +18,8 @@ mod last_copies;
 pub(super) mod lost_majority;
 pub(super) mod new_log;
 pub mod quarantine;
+#[cfg(not(core_only))]
+pub mod reinstate;
 #[cfg(not(core_only))]
 pub mod repair;
 pub(super) mod replica_query;

@@ -1,9 +1,9 @@
 //! Decides how a store with a corrupted engine is repaired. The driver supplies the files and engines.
 //!
-//! Owner: the driver, while the store is stopped. It gets a [clearance](super::clearance) first, and repeats an
-//! interrupted repair at the next start.
+//! Owner: the driver, while the store is stopped. It gets a [clearance](super::clearance) for a new log, keeps the old
+//! files [of a rebuild](super::reinstate), and repeats an interrupted repair at the next start.
 //!
-//! Invariant: a replica that has lost data or its log, and has peers, never runs beside them again.
+//! Invariant: a replica never runs beside its peers without its data or its log.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 

@@ -79,7 +79,7 @@ struct Candidate {
 /// What another store has of a region.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Replica {
-    /// 0 without usable data, and the maximum for a replica that supersedes the asker's.
+    /// 0 without usable data, and the maximum for a replica that may supersede the asker's.
     applied: u64,
     can_vote: bool,
 }
@@ -335,8 +335,8 @@ fn record_response<E: Engine>(message: &RaftMessage, context: &PeerContext<E>) -
     let (store_id, mut meta) = (message.from_peer?.store_id, context.meta.lock());
     let candidate = meta.ext.salvage.candidates.get_mut(&message.region_id)?;
     let nonce = replica_query::nonce(context.config.seed, message.region_id, store_id, candidate.queried_at);
-    // Earlier releases send no applied index.
-    let is_unknown = response.index == 0 && response.region_epoch.is_some() && !response.wait_data;
+    // Earlier releases send no applied index. Nor does a replica that may yet be reinstated.
+    let is_unknown = response.index == 0 && response.region_epoch.is_some();
     let replica =
         Replica { applied: if is_unknown { u64::MAX } else { response.index }, can_vote: !response.wait_data };
     (response.question == nonce).then(|| candidate.responses.extend([(store_id, replica)]))

@@ -4,7 +4,7 @@
 //! - Otherwise it is replaced on the same store. The old peer must then be removed first, which needs a healthy
 //!   majority of the other voters. Until there is one, the corrupted replica keeps its vote.
 //!
-//! A store that needs a destructive repair stays stopped until its affected replicas have been removed in this way.
+//! A store that has lost its Raft log stays stopped until all its replicas have been removed in this way.
 //!
 //! Owner: [`Cluster`]. Stores repeat their reports, so there is no state. An administrator's operator has priority,
 //! unless it depends on the corrupted replica.
