@@ -8,6 +8,8 @@ mod addresses;
 mod beacon;
 pub(crate) mod bootstrap;
 mod catch_up;
+#[cfg(feature = "rocksdb")]
+mod clearance;
 mod cluster_time;
 mod consistency;
 mod deadlocks;
@@ -19,10 +21,14 @@ mod garbage;
 mod guard;
 mod health;
 mod inbox;
+#[cfg(feature = "rocksdb")]
+mod kept_engines;
 mod load;
 mod member_status;
 #[cfg(feature = "rocksdb")]
 mod open;
+#[cfg(feature = "rocksdb")]
+mod raft_log;
 #[cfg(feature = "rocksdb")]
 mod reclaimer;
 mod regions;

@@ -64,6 +64,7 @@ mod bank;
 mod certificates;
 mod change_feed;
 mod command_line;
+mod common_cause;
 mod contention;
 mod crash;
 mod ctl;
