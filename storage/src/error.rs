@@ -105,6 +105,11 @@ pub enum Error {
     /// A replicated storage refused the request; the client's region cache needs the details.
     #[error("region error: {}", .0.message)]
     Region(Box<errorpb::Error>),
+
+    /// A write may have taken effect, or may still do so.
+    // Released clients recognise it by the first two words.
+    #[error("result undetermined: {reason}; the write may or may not take effect")]
+    Undetermined { reason: String },
 }
 
 impl Error {
@@ -113,6 +118,17 @@ impl Error {
         let message = reason.into();
         let server_is_busy = Some(errorpb::ServerIsBusy { reason: message.clone(), ..Default::default() });
         Error::Region(Box::new(errorpb::Error { message, server_is_busy, ..Default::default() }))
+    }
+
+    /// The region error `UndeterminedResult`, if a write that has failed with this error may take effect nevertheless.
+    pub fn to_undetermined(&self) -> Option<errorpb::Error> {
+        let message = match self {
+            Error::Undetermined { .. } => self.to_string(),
+            Error::Stopped | Error::Io { .. } => Error::Undetermined { reason: self.to_string() }.to_string(),
+            _ => return None,
+        };
+        let undetermined_result = Some(errorpb::UndeterminedResult { message: message.clone() });
+        Some(errorpb::Error { message, undetermined_result, ..Default::default() })
     }
 
     /// Whether the same request may succeed later, unchanged, at this place or (for region errors) at another.
@@ -147,6 +163,7 @@ impl Error {
             | Error::Busy { .. }
             | Error::Engine { .. }
             | Error::Unsorted { .. }
+            | Error::Undetermined { .. }
             | Error::Stopped => false,
         }
     }

@@ -28,7 +28,7 @@ pub trait KvStorage: Clone + Send + Sync + 'static {
         from: ReadFrom,
     ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
 
-    /// Writes `modifies` atomically and durably, in order. Drops `guard` once the write has taken effect or never will,
+    /// Writes `modifies` atomically and durably, in order. Keeps `guard` until no new snapshot can miss the write,
     /// even if the caller has stopped waiting. Raw commands need no guard.
     fn write(
         &self,

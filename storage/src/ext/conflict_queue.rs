@@ -31,8 +31,9 @@ use proto::kvrpcpb;
 use super::Extensions;
 use super::lock_wait::{Sleep, Timer};
 use super::stages::{self, Stage};
-use crate::Error;
+use super::watchdog::Wait;
 use crate::txn::steps::Plan;
+use crate::{Error, Result};
 
 /// How long a key is left to one loser. A waiter notices the end within as long again.
 const TURN_MS: u64 = 20;
@@ -91,12 +92,13 @@ struct Contender {
 }
 
 /// Makes a prewrite wait for the end of an older transaction's turn on one of its keys.
-pub(crate) async fn before_latches(ext: &Extensions, ctx: &kvrpcpb::Context, plan: &Plan) {
-    let Some((contender, timer)) = contender(ext, ctx, plan) else { return };
+pub(crate) async fn before_latches(ext: &Extensions, ctx: &kvrpcpb::Context, plan: &Plan) -> Result<()> {
+    let Some((contender, timer)) = contender(ext, ctx, plan) else { return Ok(()) };
     let request = ext.conflicts.state().yield_to_holder(&plan.user_keys, contender);
     if let Some(request) = request {
-        Box::pin(ext.conflicts.wait(request, timer)).await;
+        Box::pin(ext.watched(ctx.region_id, Wait::Keys, ext.conflicts.wait(request, timer))).await?;
     }
+    Ok(())
 }
 
 /// Passes the turns on the keys of a write that is about to begin.
@@ -118,7 +120,8 @@ pub(crate) async fn before_response(ext: &Extensions, ctx: &kvrpcpb::Context, pl
     let (Some(conflict), Some((contender, timer))) = (&error.conflict, contender(ext, ctx, plan)) else { return };
     let request = ext.conflicts.state().lose(&conflict.key, &plan.user_keys, contender, timer);
     if let Some(request) = request {
-        Box::pin(ext.conflicts.wait(request, timer)).await;
+        // The conflict is the response, however the wait ends.
+        let _ = Box::pin(ext.watched(ctx.region_id, Wait::Keys, ext.conflicts.wait(request, timer))).await;
     }
 }
 

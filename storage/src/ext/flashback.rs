@@ -15,6 +15,7 @@ use proto::kvrpcpb::{
     PrepareFlashbackToVersionResponse,
 };
 
+use crate::ext::watchdog::Wait;
 use crate::ext::{RegionCommand, Replica};
 use crate::kv::{AnyStorage, ReadFrom, Scope};
 use crate::mvcc::{Key, LockRecords, MvccTxn, Write, WriteKind, place_value, split_versioned};
@@ -57,7 +58,8 @@ impl RegionCommand for FlashbackToVersionRequest {
             let mut next = Some(self.start_key.clone());
             while let Some(from) = next {
                 // Excludes lock resolution, and a duplicate of this request.
-                let latched = store.latches.take_range(bounds.clone()).await;
+                let latched =
+                    store.watched(ctx.region_id, Wait::Keys, store.latches.take_range(bounds.clone())).await?;
                 let region = storage.reader(ctx, ReadFrom::Leader).await?;
                 store.safe_point().check(ctx, Some(self.version))?;
                 let batch = step(&region, &from, &self)?;
@@ -85,7 +87,7 @@ impl<S: AnyStorage> TxnStore<S> {
                 "flashback timestamps must satisfy 0 < version < start_ts < commit_ts, got {timestamps:?}"
             )));
         }
-        self.ext.concurrency.check(timestamps[N - 1]).await?;
+        self.watched(ctx.region_id, Wait::Scheduler, self.ext.concurrency.check(timestamps[N - 1])).await??;
         self.safe_point().check(ctx, Some(timestamps[0]))
     }
 }

@@ -6,6 +6,7 @@
 //! | each request | `check_request` | `pipelined`, `shared_locks` |
 //! | | `before_first_attempt` | `lock_wait`, `shared_locks` |
 //! | each attempt | `before_latches` | `async_commit`, which exempts `stale_read`; `conflict_queue` |
+//! | | `around_latches` | `watchdog` |
 //! | | `on_latch_wait` | `stages` |
 //! | | `before_snapshot` | `flashback`, `in_memory_locks`, `stale_read` |
 //! | | `after_snapshot` | `async_commit` |
@@ -37,6 +38,7 @@ use super::in_memory_locks::LockSnapshot;
 pub(crate) use super::lock_wait::retry::before_first_attempt;
 pub(crate) use super::orphans::before_status_check;
 pub(crate) use super::shared_locks::{before_lock_key, before_prewrite_key};
+use super::watchdog::Wait;
 use super::{Extensions, Options};
 #[cfg(not(core_only))]
 use super::{Replica, SharedState};
@@ -52,8 +54,8 @@ pub(crate) fn on_start<S: AnyStorage>(storage: &S) -> Extensions {
     let ext = Extensions::default();
     #[cfg(not(core_only))]
     let ext = {
-        let SharedState { in_memory_locks, concurrency, .. } = storage.replica().shared_state();
-        Extensions { in_memory_locks, concurrency, ..ext }
+        let SharedState { in_memory_locks, concurrency, watchdog, .. } = storage.replica().shared_state();
+        Extensions { in_memory_locks, concurrency, watchdog, ..ext }
     };
     ext
 }
@@ -76,8 +78,17 @@ pub(crate) async fn before_latches<S>(
 ) -> Result<()> {
     super::async_commit::before_latches(&store.ext, &store.latches, ctx, plan, covers).await?;
     #[cfg(not(core_only))]
-    super::conflict_queue::before_latches(&store.ext, ctx, plan).await;
+    super::conflict_queue::before_latches(&store.ext, ctx, plan).await?;
     Ok(())
+}
+
+/// Awaits a command's latches, unless the store does not lead the region or cannot serve it in time.
+pub(crate) fn around_latches<F: Future>(
+    ext: &Extensions,
+    ctx: &Context,
+    latches: F,
+) -> impl Future<Output = Result<F::Output>> {
+    ext.watched(ctx.region_id, Wait::Keys, latches)
 }
 
 /// The command waits for a latch until it is polled again.
@@ -111,7 +122,10 @@ pub(crate) async fn after_snapshot(
     term: u64,
 ) -> Result<Option<PendingCommit>> {
     match plan.ext.min_commit_ts {
-        Some(least) => ext.concurrency.begin_commit(ctx, term, &plan.keys, least).await,
+        Some(least) => {
+            ext.watched(ctx.region_id, Wait::Scheduler, ext.concurrency.begin_commit(ctx, term, &plan.keys, least))
+                .await?
+        }
         None => Ok(None),
     }
 }

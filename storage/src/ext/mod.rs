@@ -18,6 +18,7 @@
 //! | `shared_locks` | several holders of one lock | hooks; `whole_records.rs` |
 //! | `stages` | where a request spends its time | a hook |
 //! | `stale_read` | reads without the leader | a hook |
+//! | `watchdog` | limits on waits | hooks |
 //!
 //! `hooks.rs` lists the calls that the core makes into them. They reach the Raft layer through [`Replica`].
 //!
@@ -58,6 +59,7 @@ pub(crate) mod shared_locks;
 pub mod stages;
 #[cfg(not(core_only))]
 pub mod stale_read;
+pub mod watchdog;
 mod whole_records;
 
 pub use options::{Options, WaitPolicy};
@@ -72,6 +74,7 @@ pub(crate) struct Extensions {
     in_memory_locks: in_memory_locks::InMemoryLocks,
     concurrency: async_commit::Concurrency,
     pub orphans: orphans::Orphans,
+    watchdog: Option<std::sync::Arc<dyn watchdog::Watchdog>>,
     #[cfg(not(core_only))]
     waits: lock_wait::LockWaits,
     #[cfg(not(core_only))]

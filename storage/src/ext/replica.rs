@@ -1,8 +1,10 @@
 //! What the extensions need from a replicated storage, besides reads and writes.
 
+use std::sync::Arc;
+
 use proto::{kvrpcpb::Context, metapb::Peer};
 
-use super::{async_commit::Concurrency, in_memory_locks::InMemoryLocks};
+use super::{async_commit::Concurrency, in_memory_locks::InMemoryLocks, watchdog::Watchdog};
 use crate::{Error, Features, RegionReader, Result};
 
 /// The local replicas of a storage whose snapshots have the type `R`.
@@ -35,12 +37,19 @@ pub struct SharedState {
     pub concurrency: Concurrency,
     /// The features that the cluster has enabled.
     pub features: Features,
+    /// Without one, a command waits for its latches indefinitely.
+    pub watchdog: Option<Arc<dyn Watchdog>>,
 }
 
 impl SharedState {
     /// Bundles the handles.
     pub fn new(in_memory_locks: InMemoryLocks, concurrency: Concurrency, features: Features) -> Self {
-        Self { in_memory_locks, concurrency, features }
+        Self { in_memory_locks, concurrency, features, watchdog: None }
+    }
+
+    /// The same with a watchdog.
+    pub fn with_watchdog(self, watchdog: impl Watchdog) -> Self {
+        Self { watchdog: Some(Arc::new(watchdog)), ..self }
     }
 }
 

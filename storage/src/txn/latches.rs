@@ -80,6 +80,18 @@ impl Latches {
         self.wait(BTreeSet::new(), Some(range)).await
     }
 
+    /// Waits until the ranges that are latched or requested now are released. It delays no other command.
+    #[cfg(not(core_only))]
+    pub(crate) async fn wait_for_ranges(&self) {
+        let position = self.enter(BTreeSet::new(), None);
+        poll_fn(|context| {
+            let mut queues = self.queues();
+            queues.waiting.insert(position.id, context.waker().clone());
+            if queues.ranges.range(..position.id).next().is_none() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
     async fn wait(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> LatchGuard {
         let latched = self.enter(keys, range);
         // Dropping the future leaves the queues.

@@ -15,6 +15,10 @@ use crate::Error;
 
 /// A response that can carry a key error or a region error.
 pub trait TxnResponse: Default + Send + 'static {
+    /// Whether the command can commit a transaction, so that its client must learn of an unknown outcome. Any other
+    /// command is simply repeated.
+    const CAN_COMMIT: bool = false;
+
     /// The response with a key error: the data rejects the command.
     fn refused(error: KeyError) -> Self;
 
@@ -32,6 +36,9 @@ pub trait TxnResponse: Default + Send + 'static {
     /// The response for `error`. Only an error that the data or the request causes aborts a transaction. After any
     /// other, the command may have taken effect, so the client must retry to learn the outcome.
     fn failed(error: Error) -> Self {
+        if let Some(undetermined) = error.to_undetermined().filter(|_| Self::CAN_COMMIT) {
+            return Self::misplaced(undetermined);
+        }
         let message = error.to_string();
         let region = errorpb::Error { message: message.clone(), ..Default::default() };
         match error {
@@ -48,8 +55,10 @@ pub trait TxnResponse: Default + Send + 'static {
 }
 
 macro_rules! responses {
-    ($($response:ident: $field:ident = $convert:expr),+ $(,)?) => {$(
+    ($($response:ident $([$flag:ident])?: $field:ident = $convert:expr),+ $(,)?) => {$(
         impl TxnResponse for $response {
+            $(const $flag: bool = true;)?
+
             fn refused(error: KeyError) -> Self {
                 Self { $field: $convert(error), ..Default::default() }
             }
@@ -69,10 +78,10 @@ responses!(
     GetResponse: error = Some,
     BatchGetResponse: error = Some,
     ScanResponse: error = Some,
-    PrewriteResponse: errors = one,
+    PrewriteResponse [CAN_COMMIT]: errors = one,
     FlushResponse: errors = one,
     BufferBatchGetResponse: error = Some,
-    CommitResponse: error = Some,
+    CommitResponse [CAN_COMMIT]: error = Some,
     CleanupResponse: error = Some,
     BatchRollbackResponse: error = Some,
     PessimisticLockResponse: errors = one,

@@ -1,7 +1,8 @@
 //! The steps before and after every command, which [`super`] lists. They are not generic over the command, so all
 //! commands share one copy.
 //!
-//! Invariant: a command that writes holds its latches from before its snapshot until its write is decided.
+//! Invariant: a command that writes holds its latches from before its snapshot until its write is decided, or
+//! its leader is deposed.
 
 use std::borrow::Cow;
 
@@ -82,10 +83,10 @@ impl<S: AnyStorage> TxnStore<S> {
         let latches = match &plan.range {
             _ if !plan.kind.writes() => None,
             Some(range) => match self.clamp_to_region(ctx, range).await? {
-                Some(part) => Some(self.latches.take_range(part).await),
+                Some(part) => Some(hooks::around_latches(&self.ext, ctx, self.latches.take_range(part)).await?),
                 None => None,
             },
-            None => Some(self.latches.take(plan.keys.iter().cloned()).await),
+            None => Some(hooks::around_latches(&self.ext, ctx, self.latches.take(plan.keys.iter().cloned())).await?),
         };
         let (region, locks) = self.snapshot(ctx, plan).await?;
         let pending = hooks::after_snapshot(&self.ext, ctx, plan, region.term).await?;

@@ -16,7 +16,8 @@
 //! - The reader registered first. The transaction commits above its timestamp.
 //! - The prewrite came first and is no longer pending. The reader's snapshot has its write.
 //! - The prewrite is pending. Unless its `min_commit_ts` is above the read timestamp, the reader waits for its latch,
-//!   which is released when the write is decided. One wait suffices, because later prewrites see the new `max_ts`.
+//!   which is released when no new snapshot can miss the write. One wait suffices, because later prewrites see the new
+//!   `max_ts`.
 //!
 //! A reader that took its snapshot before it registered would miss a write between the two steps.
 //!
@@ -67,6 +68,7 @@ use proto::{kvrpcpb::Context, metapb::Region};
 
 use crate::ext::Extensions;
 use crate::ext::gc::SafePoint;
+use crate::ext::watchdog::Wait;
 use crate::kv::AnyStorage;
 use crate::mvcc::Key;
 use crate::txn::command::real_ts;
@@ -253,7 +255,7 @@ pub(crate) async fn before_latches(
     if ctx.stale_read && !plan.kind.writes() {
         return Ok(()); // the region is resolved up to the timestamp, or the read is rejected
     }
-    ext.concurrency.check(plan.newest_ts).await?;
+    ext.watched(ctx.region_id, Wait::Scheduler, ext.concurrency.check(plan.newest_ts)).await??;
     let ts = real_ts(plan.read_ts);
     if ts == 0 {
         return Ok(());
@@ -261,7 +263,7 @@ pub(crate) async fn before_latches(
     let covers = |key: &[u8]| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key));
     let pending = ext.concurrency.read(KeyScope::of(ctx.region_epoch), ts, ctx.region_id, &plan.keys, covers);
     if !plan.kind.writes() && !pending.is_empty() {
-        drop(latches.take(pending).await);
+        drop(ext.watched(ctx.region_id, Wait::Keys, latches.take(pending)).await?);
     }
     Ok(())
 }

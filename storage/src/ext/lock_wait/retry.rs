@@ -9,6 +9,7 @@ use proto::kvrpcpb::{Context, Deadlock, KeyError, LockInfo, write_conflict::Reas
 use super::{LockWaits, Sleep, Timer, WAKE_UP_DELAY, WaitOutcome, Waiter, Written};
 use crate::ext::shared_locks::reservations;
 use crate::ext::stages::{Stage, during};
+use crate::ext::watchdog::Wait;
 use crate::ext::{Extensions, WaitPolicy};
 use crate::kv::AnyStorage;
 use crate::mvcc::{Write, WriteKind};
@@ -58,11 +59,13 @@ impl Retries<'_> {
             let mut on_locked = |lock: &LockInfo, is_lock_shared| waiter = Some(self.enqueue(lock, is_lock_shared));
             let result = store.run_once(ctx, plan, command.clone(), quota, &mut on_locked).await;
             let has_yielded = result.as_ref().is_err_and(reservations::has_yielded);
-            let should_retry = match waiter {
-                Some(waiter) => during(Stage::Lock, self.wait_in_queue(waiter)).await,
-                None => Ok(has_yielded && during(Stage::Lock, self.pause()).await),
+            let should_retry = async {
+                match waiter {
+                    Some(waiter) => during(Stage::Lock, self.wait_in_queue(waiter)).await,
+                    None => Ok(has_yielded && during(Stage::Lock, self.pause()).await),
+                }
             };
-            match should_retry {
+            match store.ext.watched(ctx.region_id, Wait::Keys, should_retry).await.unwrap_or_else(Err) {
                 Ok(true) => {}
                 Ok(false) => break result,
                 Err(error) => break Err(error),
