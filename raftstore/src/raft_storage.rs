@@ -2,24 +2,28 @@
 //!
 //! What a lease allows is read at once, on the calling thread. Any other command goes to its region's mailbox with a
 //! callback that completes a future; no thread waits. A command whose callback is dropped (the store stops, the region
-//! goes away) ends as [`storage::Error::Stopped`]: for a write the outcome is unknown.
+//! goes away) ends as [`storage::Error::Stopped`]: for a write the outcome is unknown. The watchdog (`ext/watchdog.rs`)
+//! limits every wait.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
-use futures_channel::oneshot;
-use proto::{errorpb, kvrpcpb, metapb};
+use proto::{
+    errorpb, kvrpcpb, metapb,
+    raft_cmdpb::{AdminRequest, AdminResponse},
+};
 use storage::{
     CasOutcome, CompareAndSwap, Engine, Error, Modify, RegionReader, Result,
     ext::{
         Replica, SharedState,
         stages::{self, Stage},
+        watchdog::{Expiry, Wait, Watchdog},
     },
     kv::{KvStorage, ReadFrom, Scope, WriteGuard},
 };
 
 use crate::{
     AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand,
-    ext::{flashback, lease::View, write_stages},
+    ext::{flashback, lease::View, watchdog::WaitKind, write_stages},
 };
 
 /// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that
@@ -58,7 +62,19 @@ impl<E: Engine> RaftStorage<E> {
         RequestHeader { flashback: self.flashback, ..ctx.into() }
     }
 
-    /// `guard` is kept until the outcome is known, whether or not the caller waits that long.
+    /// Runs an admin command.
+    ///
+    /// # Errors
+    /// Why it was rejected, or [`Refusal::OutcomeUnknown`] if it does not finish in time or the store stops.
+    pub async fn admin(&self, header: RequestHeader, request: AdminRequest) -> Result<AdminResponse, Refusal> {
+        let region_id = header.region_id;
+        let (responder, response) = self.router.watch(region_id, WaitKind::Admin, None)?;
+        let callback = Box::new(move |result| responder.respond(result));
+        self.router.admin(AdminCommand { header, request, callback });
+        response.await.unwrap_or(Err(Refusal::OutcomeUnknown { region_id }))
+    }
+
+    /// `guard` is kept until no new snapshot can miss the write, whether or not the caller waits that long.
     async fn propose(
         &self,
         ctx: &kvrpcpb::Context,
@@ -66,25 +82,18 @@ impl<E: Engine> RaftStorage<E> {
         guard: Option<WriteGuard>,
     ) -> Result<Option<CasOutcome>> {
         self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
-        let (sender, answer) = oneshot::channel();
+        let kind = WaitKind::Write { term: ctx.term };
+        let (responder, response) = self.router.watch(ctx.region_id, kind, guard).map_err(from_raftstore)?;
         let sent = self.router.leases().clock_time();
-        let callback = Box::new(move |result| {
-            drop(guard);
-            // A client that has gone away does not wait for its answer.
-            let _gone = sender.send((result, write_stages::milestones()));
-        });
+        let callback = Box::new(move |result| responder.respond(Ok((result, write_stages::milestones()))));
         self.router.write(WriteCommand { header: self.header(ctx), write, callback });
-        let (result, milestones) = answer.await.map_err(|_| Error::Stopped)?;
+        let (result, milestones) = response.await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?;
         stages::report(&write_stages::divide(sent, milestones, self.router.leases().clock_time()));
         result.map_err(from_raftstore)
     }
 
-    /// Reads under a lease, or else as `ask` does.
-    async fn read(
-        &self,
-        ctx: &kvrpcpb::Context,
-        ask: impl FnOnce(ReadCommand<E::Snapshot>) + Send,
-    ) -> Result<RegionReader<E::Snapshot>> {
+    /// Reads under a lease, or else through the peer.
+    async fn read(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
         let header = self.header(ctx);
         let leases = self.router.leases();
         let read = match &self.view {
@@ -94,11 +103,16 @@ impl<E: Engine> RaftStorage<E> {
         let read = match read {
             Some(read) => read,
             None => {
-                let (sender, answer) = oneshot::channel();
-                let callback = Box::new(move |result| {
-                    let _gone = sender.send(result);
-                });
-                ask(ReadCommand { header, callback });
+                let (kind, ts) = match from {
+                    ReadFrom::Replica { ts } if ctx.replica_read => (WaitKind::ReplicaRead, ts),
+                    _ => (WaitKind::LeaderRead, 0),
+                };
+                let (responder, answer) = self.router.watch(ctx.region_id, kind, None).map_err(from_raftstore)?;
+                let command = ReadCommand { header, callback: Box::new(move |result| responder.respond(result)) };
+                match kind {
+                    WaitKind::ReplicaRead => self.router.read_replica(command, ts),
+                    _ => self.router.read_index(command),
+                }
                 stages::during(Stage::ReadIndex, answer).await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?
             }
         };
@@ -110,11 +124,7 @@ impl<E: Engine> KvStorage for RaftStorage<E> {
     type Reader = E::Snapshot;
 
     async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
-        let send = |command| match from {
-            ReadFrom::Replica { ts } if ctx.replica_read => self.router.read_replica(command, ts),
-            _ => self.router.read_index(command),
-        };
-        self.read(ctx, send).await
+        self.read(ctx, from).await
     }
 
     async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
@@ -142,6 +152,7 @@ impl<E: Engine> KvStorage for RaftStorage<E> {
 impl<E: Engine> Replica<E::Snapshot> for &RaftStorage<E> {
     fn shared_state(&self) -> SharedState {
         SharedState::new(self.router.locks().clone(), self.router.concurrency().clone(), self.router.features().clone())
+            .with_watchdog(RaftStorage::new(self.router.clone()))
     }
 
     fn local_reader(&self, ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<E::Snapshot>>> {
@@ -155,13 +166,7 @@ impl<E: Engine> Replica<E::Snapshot> for &RaftStorage<E> {
             // A flashback that cannot write would block reads until space returns.
             self.router.check_space(&self.header(ctx), || false)?;
         }
-        let (sender, answer) = oneshot::channel();
-        let callback = Box::new(move |result| {
-            let _gone = sender.send(result);
-        });
-        let (header, request) = (self.header(ctx), flashback::command(flashback));
-        self.router.admin(AdminCommand { header, request, callback });
-        answer.await.map_err(|_| Error::Stopped)?.map(drop).map_err(from_raftstore)
+        self.admin(self.header(ctx), flashback::command(flashback)).await.map(drop).map_err(from_raftstore)
     }
 
     /// Other stores have the data: the peer steps back, and the client looks for the next leader.
@@ -173,6 +178,19 @@ impl<E: Engine> Replica<E::Snapshot> for &RaftStorage<E> {
     }
 }
 
+impl<E: Engine> Watchdog for RaftStorage<E> {
+    fn watch(&self, region_id: u64, wait: Wait) -> Expiry {
+        let kind = if wait == Wait::Keys { WaitKind::Keys } else { WaitKind::Scheduler };
+        let watched = self.router.watch::<Infallible>(region_id, kind, None);
+        Box::pin(async move {
+            match watched {
+                Ok((_responder, response)) => response.await.map_or(Error::Stopped, |Err(it)| from_raftstore(it)),
+                Err(refusal) => from_raftstore(refusal),
+            }
+        })
+    }
+}
+
 fn reader_of<S>(RegionSnapshot { snapshot, region, term }: RegionSnapshot<S>) -> RegionReader<S> {
     let (start_key, end_key) = (region.start_key.clone(), region.end_key.clone());
     RegionReader { reader: snapshot, start_key, end_key, term }
@@ -180,6 +198,9 @@ fn reader_of<S>(RegionSnapshot { snapshot, region, term }: RegionSnapshot<S>) ->
 
 /// Clients know region errors; anything else fails the call.
 fn from_raftstore(refusal: Refusal) -> Error {
+    if let Refusal::OutcomeUnknown { region_id } = refusal {
+        return Error::Undetermined { reason: format!("the leader of region {region_id} was deposed or has stalled") };
+    }
     match refusal.to_region_error() {
         Some(region_error) => Error::Region(Box::new(region_error)),
         None => Error::Engine { message: refusal.to_string() },

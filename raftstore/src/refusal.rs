@@ -47,7 +47,7 @@ pub enum Refusal {
     /// The request's term has ended, or another leader's entry has replaced its own. It had no effect.
     #[error("command is stale: the leader's term has changed")]
     StaleCommand,
-    /// The command may or may not take effect: its peer restored a snapshot or stopped before it could apply the entry.
+    /// The command may or may not take effect: its peer cannot apply the entry, or not in time.
     #[error("result undetermined: the command may or may not have been applied in region {region_id}")]
     OutcomeUnknown {
         /// The region.

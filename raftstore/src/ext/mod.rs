@@ -24,6 +24,7 @@
 //! | [`recovery`] | Handles corrupted replicas, lost logs and lost majorities |
 //! | `replica_read` | Serves reads on followers |
 //! | `safe_points` | Persists the GC safe points |
+//! | `watchdog` | Ends the requests that a deposed or stalled leader holds |
 //! | `write_stages` | Measures where a write spends its time |
 
 pub mod consistency;
@@ -48,6 +49,8 @@ pub mod recovery;
 mod replica_read;
 mod safe_points;
 pub(crate) mod state;
+#[cfg(not(core_only))]
+pub(crate) mod watchdog;
 #[cfg(not(core_only))]
 pub(crate) mod write_stages;
 

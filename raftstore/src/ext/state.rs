@@ -130,12 +130,22 @@ pub(crate) struct RouterExtensions<E: Engine> {
     pub(super) concurrency: Concurrency,
     pub(super) checks: Checks<E::Snapshot>,
     pub(super) round: Mutex<Round>,
+    #[cfg(not(core_only))]
+    pub(super) watchdog: super::watchdog::Watchdog,
 }
 
 impl<E: Engine> RouterExtensions<E> {
     pub(crate) fn new(config: &Config, leases: Arc<Leases<E>>, locks: InMemoryLocks) -> Self {
         let round = Mutex::new(Round::new(config.region_heartbeat_ticks));
-        Self { leases, locks, concurrency: Concurrency::default(), checks: Checks::new(), round }
+        Self {
+            leases,
+            locks,
+            concurrency: Concurrency::default(),
+            checks: Checks::new(),
+            round,
+            #[cfg(not(core_only))]
+            watchdog: super::watchdog::Watchdog::new(config),
+        }
     }
 }
 

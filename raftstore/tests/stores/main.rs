@@ -46,3 +46,4 @@ mod split_by_size;
 mod strangers;
 mod threads;
 mod transfer;
+mod watchdog;

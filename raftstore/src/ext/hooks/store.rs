@@ -58,6 +58,8 @@ pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<R
 /// The router ticks the peers in `due`.
 pub(crate) fn on_router_tick<E: Engine>(router: &Router<E>, due: &mut Vec<Arc<PeerMailbox<E>>>) {
     router.add_hibernating_turns(due);
+    #[cfg(not(core_only))]
+    router.expire_waits();
 }
 
 /// A poller is about to tick the store.

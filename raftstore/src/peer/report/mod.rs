@@ -66,6 +66,7 @@ impl<E: Engine> Peer<E> {
                 self.traffic.restart(&self.ticks);
                 metrics.elections_won.inc();
             }
+            EventKind::SteppedDown => {}
             _ => return,
         }
         if self.is_leader() {
