@@ -10,9 +10,9 @@ use proto::checkpb::consistency_server::{Consistency, ConsistencyServer};
 use proto::checkpb::{CheckRequest, ChecksumResponse, Digest, MarkResponse};
 use proto::metapb::Peer;
 use raftstore::ext::consistency::{Scan, marker};
-use raftstore::{AdminCommand, RequestHeader, Router};
+use raftstore::{RaftStorage, RequestHeader, Router};
 use storage::{Engine, Reader};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -106,13 +106,9 @@ impl<E: Engine> Consistency for Service<E> {
         let request = request.into_inner();
         let header =
             RequestHeader { region_id: request.region_id, peer: self.validate(&request)?, ..Default::default() };
-        let (sender, applied) = oneshot::channel();
-        let callback = Box::new(move |result| drop(sender.send(result)));
-        self.router.admin(AdminCommand { header, request: marker(request.check_id), callback });
-        match applied.await {
-            Ok(Ok(_)) => Ok(Response::new(MarkResponse {})),
-            Ok(Err(refusal)) => Err(Status::aborted(refusal.to_string())),
-            Err(_) => Err(Status::unavailable("the store is stopping")),
+        match RaftStorage::new(self.router.clone()).admin(header, marker(request.check_id)).await {
+            Ok(_) => Ok(Response::new(MarkResponse {})),
+            Err(refusal) => Err(Status::aborted(refusal.to_string())),
         }
     }
 }

@@ -3,15 +3,15 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use proto::errorpb;
 use proto::kvrpcpb::Context;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, SplitRequest};
 use proto::raft_serverpb::RaftMessage;
 use raftstore::snapshot::ReceivedSnapshot;
-use raftstore::{AdminCommand, Router};
+use raftstore::{RaftStorage, Refusal, Router};
 use slog::{Logger, error};
 use storage::Engine;
-use tokio::sync::oneshot;
 
 use super::addresses::StoreAddresses;
 use crate::disk_space::DiskSpace;
@@ -106,24 +106,21 @@ impl<E: Engine> RegionSplitter for Inbox<E> {
     }
 
     async fn split(&self, ctx: &Context, keys: Vec<Bytes>) -> std::result::Result<Vec<Region>, Failure> {
-        let (sender, answer) = oneshot::channel();
-        let callback = Box::new(move |result| {
-            // A client that has gone away does not wait for its answer.
-            let _gone = sender.send(result);
-        });
         let requests = keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
         let splits = Some(BatchSplitRequest { requests, ..Default::default() });
         let request = AdminRequest { cmd_type: AdminCmdType::BatchSplit as i32, splits, ..Default::default() };
-        self.router.admin(AdminCommand { header: ctx.into(), request, callback });
-        match answer.await {
-            Ok(Ok(response)) => Ok(response.splits.unwrap_or_default().regions),
-            Ok(Err(error)) => Err(match error.to_region_error() {
+        match RaftStorage::new(self.router.clone()).admin(ctx.into(), request).await {
+            Ok(response) => Ok(response.splits.unwrap_or_default().regions),
+            // Clients retry after this error, which is safe: the epoch lets only one of the attempts split.
+            Err(unknown @ Refusal::OutcomeUnknown { .. }) => Err(Failure::Region(Box::new(errorpb::Error {
+                message: unknown.to_string(),
+                stale_command: Some(errorpb::StaleCommand {}),
+                ..Default::default()
+            }))),
+            Err(error) => Err(match error.to_region_error() {
                 Some(region_error) => Failure::Region(Box::new(region_error)),
                 None => Failure::Text(error.to_string()),
             }),
-            Err(_) => Err(Failure::Text(
-                "result undetermined: the store is stopping, and the region may or may not have been split".to_owned(),
-            )),
         }
     }
 }

@@ -3,16 +3,22 @@
 //! All commands are generic over their storage. This is one type for both kinds of server, so that they are compiled once.
 //! Every error of a replicated storage passes [`confine`] here, so that it shows no keyspace the keys of another.
 
+use std::time::Duration;
+
 use futures_util::FutureExt;
 use proto::{kvrpcpb, metapb};
 use raftstore::{RaftStorage, Router};
 use storage::ext::keyspace::confine;
 use storage::ext::stages::{self, Stage};
+use storage::ext::watchdog::{Expiry, Wait, Watchdog};
 use storage::ext::{Replica, SharedState, Unreplicated};
 use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::{CasOutcome, CompareAndSwap, Engine, Modify, RegionReader, Standalone};
 
 use crate::blocking::in_pool;
+
+/// How long a command of a standalone store waits for its write, or for its keys.
+const STANDALONE_WAIT: Duration = Duration::from_secs(12);
 
 /// See the module.
 #[derive(Clone)]
@@ -80,7 +86,7 @@ impl<E: Engine> Replica<E::Snapshot> for &NodeStorage<E> {
     fn shared_state(&self) -> SharedState {
         match self {
             NodeStorage::Replicated(storage) => storage.replica().shared_state(),
-            NodeStorage::Standalone(storage) => storage.replica().shared_state(),
+            NodeStorage::Standalone(storage) => storage.replica().shared_state().with_watchdog(FixedLimit),
         }
     }
 
@@ -126,7 +132,22 @@ impl<E: Engine> Pooled<E> {
     {
         let inner = self.inner.clone();
         let run = move || work(inner).now_or_never().expect("invariant: the standalone store never waits for a task");
-        stages::during(Stage::Sync, in_pool(run)).await?
+        // The write goes on after a timeout, and keeps its latches.
+        let written = stages::during(Stage::Sync, tokio::time::timeout(STANDALONE_WAIT, in_pool(run))).await;
+        written.map_err(|_| storage::Error::Undetermined {
+            reason: format!("the store's disk has not responded within {STANDALONE_WAIT:?}"),
+        })??
+    }
+}
+
+/// The watchdog of a standalone store.
+struct FixedLimit;
+
+impl Watchdog for FixedLimit {
+    fn watch(&self, _region_id: u64, _wait: Wait) -> Expiry {
+        Box::pin(tokio::time::sleep(STANDALONE_WAIT).map(|()| {
+            storage::Error::server_is_busy("earlier writes of these keys have not finished; check the store's disk")
+        }))
     }
 }
 
@@ -158,5 +179,28 @@ impl<E: Engine> KvStorage for Pooled<E> {
 
     fn replica(&self) -> impl Replica<Self::Reader> {
         Unreplicated::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::poll;
+    use storage::{Error, MemEngine};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_standalone_store_with_a_hung_disk_responds() {
+        let pooled = Pooled { inner: Standalone::new(MemEngine::new()) };
+        let (_resume, hung) = std::sync::mpsc::channel::<()>();
+        let mut write = pin!(pooled.in_pool(|_| async move { Ok(hung.recv()) }));
+        let watchdog = NodeStorage::Standalone(pooled.clone()).replica().shared_state().watchdog;
+        let mut latch = watchdog.unwrap().watch(0, Wait::Keys);
+        assert!(poll!(&mut write).is_pending() && poll!(&mut latch).is_pending());
+        tokio::time::advance(2 * STANDALONE_WAIT).await;
+        assert!(matches!(latch.await, Error::Region(error) if error.server_is_busy.is_some()));
+        assert!(matches!(write.now_or_never(), Some(Err(Error::Undetermined { .. }))));
     }
 }

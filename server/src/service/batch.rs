@@ -32,6 +32,7 @@ use super::feedback::{self, Feedback};
 use super::raw::RawCommands;
 use super::requests::{RequestRoom, Taken};
 use super::txn::TxnCommands;
+use super::undetermined::ClientLibrary;
 use super::unsupported;
 use super::wire::{AnyRequest, AnyResponse, Batch, Requests, Responses};
 use crate::metrics::Metrics;
@@ -86,6 +87,7 @@ pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
     txn: TxnCommands<S>,
     answers: Arc<AnswerMemory>,
     client: Option<SocketAddr>,
+    library: ClientLibrary,
     /// What the stream takes.
     room: Option<Arc<RequestRoom>>,
     unsent: Unsent,
@@ -113,6 +115,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         let stop = Box::pin(async move { stop.stopped().await });
         Self {
             client: request.remote_addr(),
+            library: ClientLibrary::of(&request),
             room: request.extensions().get().cloned(),
             requests: request.into_inner(),
             finished: false,
@@ -177,10 +180,10 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
     }
 
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
-        let room = self.answers.room(self.client);
+        let (room, library) = (self.answers.room(self.client), self.library);
         self.running.push(Box::pin(async move {
             let cmd = match command.base.cmd {
-                Some(command) => Some(run(&message, command, &room).await),
+                Some(command) => library.batched(run(&message, command, &room).await),
                 None => None,
             };
             let extra = match command.extra {

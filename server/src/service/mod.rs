@@ -8,6 +8,7 @@
 //! | [`batch`] | `BatchCommands` |
 //! | [`router`], [`wire`], `unsupported` | the commands of TiKV that stores reject |
 //! | `panics` | how a panic fails one command |
+//! | `undetermined` | how each client learns of an unknown outcome |
 //! | [`split`] | `SplitRegion` |
 //! | [`tinysql`] | what TinySQL calls by another name |
 //! | [`mod@raft`] | `Raft`, `BatchRaft`, `Snapshot` |
@@ -47,6 +48,7 @@ pub mod split;
 pub mod tinysql;
 mod ttl_guard;
 pub mod txn;
+mod undetermined;
 mod unsupported;
 pub mod walks;
 pub mod wire;
@@ -81,6 +83,7 @@ use raw::RawCommands;
 use split::RegionSplitter;
 use tinysql::TinySql;
 use txn::{RegionRpc, Rpc, TxnCommands};
+use undetermined::ClientLibrary;
 use wire::Batch;
 
 /// Result of an RPC.
@@ -184,6 +187,12 @@ impl<S: AnyStorage> TikvService<S> {
         Ok(Unsent::response(self.txn.run(request.into_inner(), &room).await, room))
     }
 
+    /// Answers a command that can commit a transaction.
+    async fn kv_committing<C: Rpc>(&self, request: Request<C>) -> Answer<txn::ResponseOf<C>> {
+        let (room, library) = (self.answers.room(request.remote_addr()), ClientLibrary::of(&request));
+        Ok(Unsent::response(library.unary(self.txn.run(request.into_inner(), &room).await)?, room))
+    }
+
     /// Answers a request that works its way through a region.
     async fn kv_long<C: RegionRpc>(&self, request: Request<C>) -> Answer<C::Response> {
         let room = self.answers.room(request.remote_addr());
@@ -245,7 +254,9 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
 
     async fn raw_compare_and_swap(&self, request: Request<RawCasRequest>) -> Answer<RawCasResponse> {
         let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.raw.compare_and_swap(request.into_inner(), &room).await, room))
+        let library = ClientLibrary::of(&request);
+        let response = self.raw.compare_and_swap(request.into_inner(), &room).await;
+        Ok(Unsent::response(library.compare_and_swap(response), room))
     }
 
     async fn raw_checksum(&self, request: Request<RawChecksumRequest>) -> Answer<RawChecksumResponse> {
@@ -292,7 +303,7 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     }
 
     async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
-        self.kv(request).await
+        self.kv_committing(request).await
     }
 
     async fn kv_flush(&self, request: Request<FlushRequest>) -> Answer<FlushResponse> {
@@ -338,7 +349,7 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     }
 
     async fn kv_commit(&self, request: Request<CommitRequest>) -> Answer<CommitResponse> {
-        self.kv(request).await
+        self.kv_committing(request).await
     }
 
     async fn kv_cleanup(&self, request: Request<CleanupRequest>) -> Answer<CleanupResponse> {

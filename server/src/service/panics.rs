@@ -7,7 +7,6 @@ use std::future::Future;
 use std::panic::AssertUnwindSafe;
 
 use futures_util::{FutureExt, TryFutureExt};
-use proto::errorpb;
 use proto::kvrpcpb::KeyError;
 use storage::txn::TxnResponse;
 
@@ -23,11 +22,10 @@ pub(super) fn catch<F: Future>(name: Command, command: F) -> impl Future<Output 
 }
 
 /// The response of a transactional command that has panicked.
-pub(super) fn response<A: TxnResponse>(name: Command, message: String) -> A {
-    if !matches!(name, Command::KvPrewrite | Command::KvCommit) {
-        return A::refused(KeyError { abort: message, ..Default::default() });
+pub(super) fn response<A: TxnResponse>(message: String) -> A {
+    match A::CAN_COMMIT {
+        // A key error would tell the client that the transaction is not committed.
+        true => A::failed(storage::Error::Undetermined { reason: message }),
+        false => A::refused(KeyError { abort: message, ..Default::default() }),
     }
-    // These two can commit a transaction, and a key error would tell the client that they have not.
-    let undetermined_result = Some(errorpb::UndeterminedResult { message: message.clone() });
-    A::misplaced(errorpb::Error { message, undetermined_result, ..Default::default() })
 }

@@ -27,6 +27,13 @@ use crate::clock::SystemClock;
 use crate::metrics::Metrics;
 use crate::stop::StopTrigger;
 
+/// The region in which the outcome of every write is unknown.
+const DEPOSED: u64 = 99;
+
+fn outcome<T>(ctx: &Context, result: storage::Result<T>) -> storage::Result<T> {
+    if ctx.region_id == DEPOSED { Err(storage::Error::Undetermined { reason: "injected".into() }) } else { result }
+}
+
 /// A region that ends at "m", and panics once when it is told to.
 #[derive(Clone)]
 struct Faulty(Standalone<MemEngine>, Arc<AtomicBool>);
@@ -41,11 +48,11 @@ impl KvStorage for Faulty {
 
     async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
         assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
-        self.0.write(ctx, modifies, guard).await
+        outcome(ctx, self.0.write(ctx, modifies, guard).await)
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-        self.0.compare_and_swap(ctx, cas).await
+        outcome(ctx, self.0.compare_and_swap(ctx, cas).await)
     }
 
     fn scoped(&self, _scope: Scope) -> Self {
@@ -58,6 +65,11 @@ impl KvStorage for Faulty {
 }
 
 async fn serve() -> (Channel, Arc<AtomicBool>, StopTrigger) {
+    serve_for("test").await
+}
+
+/// The channel appends tonic to `user_agent`, as a forwarding store does.
+async fn serve_for(user_agent: &str) -> (Channel, Arc<AtomicBool>, StopTrigger) {
     let (metrics, panics, (trigger, stop)) = (Arc::new(Metrics::new()), Arc::default(), crate::stop::pair());
     let storage = Faulty(Standalone::new(MemEngine::new()), Arc::clone(&panics));
     let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 7, metrics.clone());
@@ -66,7 +78,7 @@ async fn serve() -> (Channel, Arc<AtomicBool>, StopTrigger) {
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}", incoming.local_addr().unwrap());
     tokio::spawn(Server::builder().add_service(TikvRouter::new(service, 1 << 20)).serve_with_incoming(incoming));
-    (Channel::from_shared(url).unwrap().connect().await.unwrap(), panics, trigger)
+    (Channel::from_shared(url).unwrap().user_agent(user_agent).unwrap().connect().await.unwrap(), panics, trigger)
 }
 
 #[tokio::test]
@@ -104,6 +116,60 @@ async fn a_panic_fails_its_command_and_neither_the_stream_nor_the_key() {
         match run(command).await {
             Answer::Prewrite(response) => assert_eq!(response, PrewriteResponse::default()),
             response => assert!(!format!("{response:?}").contains("panicked"), "{response:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_client_gets_an_unknown_outcome_in_the_form_that_it_understands() {
+    let context = || Some(Context { region_id: DEPOSED, ..Default::default() });
+    let prewrite = |key: &'static str| PrewriteRequest {
+        context: context(),
+        mutations: vec![Mutation { key: key.into(), ..Default::default() }],
+        primary_lock: key.into(),
+        start_version: 1,
+        ..Default::default()
+    };
+    let commit = |key: &'static str| CommitRequest {
+        context: context(),
+        keys: vec![key.into()],
+        start_version: 1,
+        commit_version: 2,
+        ..Default::default()
+    };
+    fn form(response: impl std::fmt::Debug) -> &'static str {
+        match format!("{response:?}") {
+            text if text == "None" => "empty",
+            text if text.contains("code: Unavailable") => "status",
+            text if text.contains("undetermined_result: Some") => "typed",
+            text if text.contains("stale_command: Some") => "retry",
+            text if text.contains("region_error: None") && text.contains("undetermined") => "text",
+            text => panic!("{text}"),
+        }
+    }
+    for (agent, unary, batched, swap) in [
+        ("grpc-go/1.26.0", "status", "empty", "text"),
+        ("application", "status", "typed", "typed"),
+        ("grpc-java-netty/1.60.0", "typed", "typed", "text"),
+    ] {
+        let (channel, _, _trigger) = serve_for(agent).await;
+        let mut client = TikvClient::new(channel);
+        assert_eq!(form(client.kv_prewrite(prewrite("a")).await), unary, "{agent}");
+        assert_eq!(form(client.kv_commit(commit("a")).await), unary, "{agent}");
+        let swapped = client.raw_compare_and_swap(RawCasRequest { context: context(), ..Default::default() }).await;
+        assert_eq!(form(&swapped), swap, "{agent}");
+        assert!(swapped.unwrap().get_ref().error.contains("result undetermined"), "released clients need these words");
+        let rollback =
+            BatchRollbackRequest { context: context(), keys: vec!["c".into()], start_version: 1, ..Default::default() };
+        for (command, expected) in [
+            (Command::Prewrite(prewrite("b")), batched),
+            (Command::Commit(commit("b")), batched),
+            (Command::RawPut(RawPutRequest { context: context(), ..Default::default() }), "typed"),
+            (Command::BatchRollback(rollback), "retry"),
+        ] {
+            let stream = client.batch_commands(tokio_stream::once(commands(vec![(1, command)]))).await;
+            let message = stream.unwrap().into_inner().message().await.unwrap().unwrap();
+            assert_eq!(form(&message.responses[0].cmd), expected, "{agent}");
         }
     }
 }

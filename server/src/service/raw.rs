@@ -27,7 +27,8 @@ use super::read_load::LoadSink;
 use super::region_error::Failure;
 use super::ttl_guard::{TtlGuard, reject_if};
 use super::txn::TxnCommands;
-use super::walks::Walks;
+use super::undetermined::is_undetermined;
+use super::walks::{LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, pages, panics};
 use crate::metrics::{Command, Metrics};
 use crate::stopwatch::Stopwatch;
@@ -266,6 +267,10 @@ impl<S: AnyStorage> RawCommands<S> {
                 previous_value: previous.unwrap_or_default(),
                 ..Default::default()
             },
+            // The text keeps a client from repeating the request.
+            Err(Failure::Region(error)) if is_undetermined(&error) => {
+                RawCasResponse { error: error.message.clone(), region_error: Some(*error), ..Default::default() }
+            }
             Err(failure) => {
                 let (region_error, error) = failure.fields();
                 RawCasResponse { region_error, error, ..Default::default() }
@@ -329,7 +334,10 @@ impl<S: AnyStorage> RawCommands<S> {
                 )),
                 Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
                 Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
-                Err(text) if name.is_write() => Err(Failure::Text(format!("{text}. The write may have taken effect"))),
+                // As text, because official clients would repeat the write, and the panic, after a region error.
+                Err(reason) if name.is_write() => {
+                    Err(Failure::Text(storage::Error::Undetermined { reason }.to_string()))
+                }
                 Err(text) => Err(Failure::Text(text)),
             },
             Err(text) => Err(Failure::Text(text)),
@@ -363,8 +371,11 @@ impl<S: AnyStorage> RawCommands<S> {
             let walk = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
             turn.walk(walk).await?
         };
+        let limited = |ctx| {
+            tokio::time::timeout(LONGEST_WALK, walk(ctx)).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded())))
+        };
         // Boxed for the same reason as commands of transactions.
-        self.run(name, ctx, |ctx| Box::pin(walk(ctx))).await
+        self.run(name, ctx, |ctx| Box::pin(limited(ctx))).await
     }
 }
 

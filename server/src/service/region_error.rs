@@ -3,13 +3,12 @@
 //! Region errors go into `region_error`: clients refresh what they know of the region and try again. Everything else is a
 //! text in `error`, which ends the client's call. Responses that are a list of pairs have no such field, and most clients do not
 //! look for the one in the pairs: they would show one pair with an empty key, or no pair at all. There the text goes into
-//! the one region error that all of them show to their user and that none repeats, `RaftEntryTooLarge`. Three errors of the storage layer change sides here:
+//! the one region error that all of them show to their user and that none repeats, `RaftEntryTooLarge`. These errors of the storage layer change sides here:
 //!
 //! - a value over the limit becomes `RaftEntryTooLarge`, which clients know as "this write will never fit";
 //! - a full disk becomes `DiskFull`;
 //! - a read that the store's stop cut off answers as if the region were no longer here, so that clients look for it elsewhere;
-//!   a write becomes `UndeterminedResult`, because it may have taken effect. A compare-and-swap gets a text instead: the
-//!   official Rust client repeats whatever has a region error, and this must not be done twice.
+//! - a write with an unknown outcome becomes `UndeterminedResult`, which `undetermined.rs` adapts to the client.
 
 use proto::errorpb;
 
@@ -27,6 +26,9 @@ pub enum Failure {
 impl Failure {
     /// Sorts `error`, which `command` got from region `region_id`.
     pub fn new(error: storage::Error, command: Command, region_id: u64) -> Self {
+        if let Some(undetermined) = error.to_undetermined().filter(|_| command.is_write()) {
+            return Self::Region(Box::new(undetermined));
+        }
         let message = error.to_string();
         let mut region = errorpb::Error { message: message.clone(), ..Default::default() };
         match error {
@@ -36,12 +38,6 @@ impl Failure {
             }
             storage::Error::DiskFull { .. } => {
                 region.disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
-            }
-            storage::Error::Stopped if command == Command::RawCompareAndSwap => {
-                return Self::Text(format!("{message}; whether the command took effect is unknown"));
-            }
-            storage::Error::Stopped if command.is_write() => {
-                region.undetermined_result = Some(errorpb::UndeterminedResult { message });
             }
             storage::Error::Stopped => region.region_not_found = Some(errorpb::RegionNotFound { region_id }),
             _ => return Self::Text(message),
@@ -90,10 +86,6 @@ mod tests {
         assert_eq!(region(storage::Error::Region(Box::new(not_leader.clone())), put), not_leader);
         let unknown = || storage::Error::UnknownCf { name: "meta".into() };
         assert!(matches!(failure(unknown(), put), Failure::Text(text) if text.contains("meta")));
-        let cas = failure(storage::Error::Stopped, Command::RawCompareAndSwap);
-        // The crate `client` recognises an undetermined result by these words.
-        assert!(matches!(cas, Failure::Text(text) if text.contains("whether the command took effect is unknown")));
-        assert!(raftstore::Refusal::OutcomeUnknown { region_id: 7 }.to_string().contains("result undetermined"));
         let shown = failure(unknown(), Command::RawScan).region_error();
         assert!(shown.message.contains("meta") && shown.raft_entry_too_large.is_some(), "{shown:?}");
     }

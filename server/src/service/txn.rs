@@ -28,7 +28,7 @@ use storage::txn::{TxnResponse, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited};
 use super::read_load::LoadSink;
-use super::walks::Walks;
+use super::walks::{LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, panics};
 use crate::clock::SystemClock;
 #[cfg(not(without_compat))]
@@ -43,8 +43,6 @@ use crate::stopwatch::Stopwatch;
 const INLINE_KEYS: usize = 256;
 /// Records that are passed there at a time: about a millisecond's work.
 const INLINE_RECORDS: usize = 4096;
-/// How long a walk may take, unless its client allows less.
-const LONGEST_WALK: Duration = Duration::from_secs(60);
 
 /// The response to a command. `C::Response` does not resolve through the released supertrait of [`Rpc`].
 pub(super) type ResponseOf<C> = <C as AnyCommand>::Response;
@@ -158,7 +156,7 @@ impl<S: AnyStorage> TxnCommands<S> {
     /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
     pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
         let caught = panics::catch(C::NAME, self.answer(request, room));
-        Box::pin(caught.unwrap_or_else(|message| panics::response(C::NAME, message)))
+        Box::pin(caught.unwrap_or_else(panics::response))
     }
 
     /// See [`context::check`].
@@ -212,7 +210,7 @@ impl<S: AnyStorage> TxnCommands<S> {
                 // Boxed, so that this rare path does not enlarge the future of every batched command.
                 match stopwatch.time(Box::pin(panics::catch(name, running)).as_mut()).await {
                     Ok(result) => result.unwrap_or_else(A::failed),
-                    Err(message) => panics::response(name, message),
+                    Err(message) => panics::response(message),
                 }
             }
         };
@@ -235,7 +233,15 @@ impl<S: AnyStorage> TxnCommands<S> {
     async fn run_aside<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
         let (store, client) = (self.store.clone(), room.client());
         let running = Box::pin(async move { store.run(&ctx, request, &*room).await });
-        self.walks.run(client, running).await.unwrap_or_else(ResponseOf::<C>::failed)
+        let too_late = |_| match <C as AnyCommand>::KIND.writes() {
+            true => {
+                Err(storage::Error::Undetermined { reason: format!("the command took more than {LONGEST_WALK:?}") })
+            }
+            false => Err(deadline_exceeded()),
+        };
+        // Boxed, so that this rare path does not enlarge the future of every command.
+        let ran = Box::pin(tokio::time::timeout(LONGEST_WALK, self.walks.run(client, running))).await;
+        ran.unwrap_or_else(too_late).unwrap_or_else(ResponseOf::<C>::failed)
     }
 
     async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
@@ -249,9 +255,7 @@ impl<S: AnyStorage> TxnCommands<S> {
             0 => LONGEST_WALK,
             millis => LONGEST_WALK.min(Duration::from_millis(millis)),
         };
-        // The official Go client knows these words.
-        let too_late = |_| Err(storage::Error::server_is_busy("deadline is exceeded"));
-        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(too_late);
+        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(|_| Err(deadline_exceeded()));
         if C::IS_LOAD {
             room.keys.report(self.load_sink.as_ref(), ctx.region_id);
         }

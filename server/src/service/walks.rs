@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use storage::ext::stages::{self, Stage, StageTimes};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -18,6 +18,13 @@ use crate::blocking::in_pool;
 
 /// Walks of one connection that run at a time.
 pub(super) const AT_A_TIME: usize = 8;
+/// How long a request may wait for its turn and run, unless its client allows less.
+pub(super) const LONGEST_WALK: Duration = Duration::from_secs(60);
+
+/// The error of a read that has taken too long. The official Go client knows its words.
+pub(super) fn deadline_exceeded() -> storage::Error {
+    storage::Error::server_is_busy("deadline is exceeded")
+}
 
 /// See the module. Clones share everything.
 #[derive(Clone, Default)]
@@ -114,7 +121,6 @@ impl Turn {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::time::Duration;
 
     use tokio::sync::oneshot;
 
