@@ -81,6 +81,10 @@ pub(crate) fn on_store_heartbeat(sim: &mut Simulation, store: u64, now_ms: u64) 
     Ok(())
 }
 
+pub(crate) fn check_tick(sim: &mut Simulation, store: u64) -> Result<(), Broken> {
+    Ok(())
+}
+
 pub(crate) fn check_store(store: &SimStore) -> Checked {
     Ok(())
 }

@@ -164,6 +164,11 @@ pub(crate) fn on_store_heartbeat(sim: &mut Simulation, store: u64, now_ms: u64) 
 
 // Invariants
 
+/// Checks a store that has ticked.
+pub(crate) fn check_tick(sim: &mut Simulation, store: u64) -> Result<(), Broken> {
+    sim.check_deadlines(store)
+}
+
 /// Checks a store on which a peer has changed.
 pub(crate) fn check_store(store: &SimStore) -> Checked {
     store.ext.feeds.check().map_err(|details| ("S-FEED", details))

@@ -65,6 +65,7 @@ impl Simulation {
     /// Tasks that can go on since the last event get their turns.
     pub(crate) fn schedule_tasks(&mut self) {
         for task in self.ext.transactions.tasks.take_woken() {
+            self.ext.transactions.deadlines.on_wake_up(task);
             let wait = self.draw_wait(0..=LONGEST_TURN);
             self.push_transaction(wait, TransactionEvent::Turn(task));
         }
@@ -123,7 +124,9 @@ impl Simulation {
         self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
         stages::reset();
         self.ext.transactions.tasks.poll(task);
-        if stages::collect(&mut Default::default()) == Some(Stage::Conflict) {
+        let stage = stages::collect(&mut Default::default());
+        self.ext.transactions.deadlines.after_turn(task, stage);
+        if stage == Some(Stage::Conflict) {
             self.ext.transactions.desk.count_call("hot key", "waited");
         }
         if let Some((id, details)) = self.ext.transactions.desk.violation.take() {
@@ -215,6 +218,7 @@ impl Simulation {
             });
         }
         let desk = transactions.desk.clone();
+        transactions.deadlines.on_arrival(transactions.tasks.next_id(), call, &letter);
         transactions.tasks.spawn(Owner::Store { store, incarnation }, async move {
             let reply = letter.open(service).await;
             desk.wish(Wish::Answer { call, reply });

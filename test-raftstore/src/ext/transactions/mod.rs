@@ -8,6 +8,7 @@
 //! | `tasks.rs` | futures, polled when the event loop says so |
 //! | `desk.rs` | what they want from the world, and what clients have seen |
 //! | `events.rs` | commands on their way to a store and back: late, twice, or never |
+//! | `deadlines.rs` | the invariant that stores respond in time |
 //! | `port.rs` | a client finds the right store |
 //! | `transaction.rs`, `reads.rs`, `queries.rs`, `requests.rs` | one transaction |
 //! | `pipelined.rs` | the commit of a pipelined transaction |
@@ -19,6 +20,7 @@
 //! | `finish.rs` | the last questions and checks |
 
 mod changes;
+mod deadlines;
 pub(crate) mod desk;
 mod events;
 mod finish;
@@ -81,6 +83,7 @@ pub struct Transactions {
     /// Where the answers to calls go.
     calls: BTreeMap<u64, oneshot::Sender<Reply>>,
     last_call: u64,
+    deadlines: deadlines::Deadlines,
     /// The commands of each store, with the store's incarnation.
     services: BTreeMap<u64, (u64, Service)>,
     /// Region boundaries among the keys of programs that a test has added.
@@ -103,6 +106,7 @@ impl Transactions {
             oracle_disk,
             calls: BTreeMap::new(),
             last_call: 0,
+            deadlines: Default::default(),
             services: BTreeMap::new(),
             extra_split_keys: Vec::new(),
             has_delays: true,

@@ -69,6 +69,11 @@ impl Tasks {
         self.tasks.insert(self.last, Task { owner, future: Box::pin(future), waker });
     }
 
+    /// The id that the next task will get.
+    pub(super) fn next_id(&self) -> TaskId {
+        self.last + 1
+    }
+
     /// Takes the tasks that can go on since the last call.
     pub fn take_woken(&self) -> BTreeSet<TaskId> {
         std::mem::take(&mut self.woken.lock())

@@ -46,6 +46,7 @@ impl Simulation {
         self.note("tick", store, 0, Vec::new());
         let interval = self.stores[&store].tick_interval();
         self.push_in(interval, Event::Tick { store, incarnation });
+        hooks::check_tick(self, store)?;
         self.after_step(store, &[])
     }
 
