@@ -230,6 +230,7 @@ fn a_stalled_leader_responds_but_keeps_the_latches() {
 #[test]
 fn an_undetermined_range_deletion_can_be_awaited() {
     let mut test = Fixture::new();
+    assert_eq!(test.run(one_phase_commit(3)).response().errors, []);
     test.lose_entries();
     let mut deletion =
         test.run(DeleteRangeRequest { start_key: "a".into(), end_key: "z".into(), ..Default::default() });

@@ -111,10 +111,10 @@ impl<E: Engine> RegionSplitter for Inbox<E> {
         let request = AdminRequest { cmd_type: AdminCmdType::BatchSplit as i32, splits, ..Default::default() };
         match RaftStorage::new(self.router.clone()).admin(ctx.into(), request).await {
             Ok(response) => Ok(response.splits.unwrap_or_default().regions),
-            // Clients retry after this error, which is safe: the epoch lets only one of the attempts split.
+            // A retry is safe: the epoch lets only one of the attempts split.
             Err(unknown @ Refusal::OutcomeUnknown { .. }) => Err(Failure::Region(Box::new(errorpb::Error {
                 message: unknown.to_string(),
-                stale_command: Some(errorpb::StaleCommand {}),
+                undetermined_result: Some(errorpb::UndeterminedResult { message: unknown.to_string() }),
                 ..Default::default()
             }))),
             Err(error) => Err(match error.to_region_error() {
