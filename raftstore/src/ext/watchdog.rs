@@ -10,6 +10,9 @@
 //! | leads, but applies nothing | after [`STALL_TICKS`]; the region then admits no requests until it advances |
 //! | leads and advances | after [`LONGEST_WAIT`] times as long |
 //!
+//! A region that advances after a stall is *slow*, and not hung. Only the last limit applies to its next requests, or
+//! no write could ever succeed on a very slow disk or link.
+//!
 //! Owner: shared. Any thread registers, and the thread that ticks checks. Invariants:
 //!
 //! - A command that may be in the log ends as [`Refusal::OutcomeUnknown`]. It is not withdrawn.
@@ -98,6 +101,8 @@ struct Wait {
     led_in: Option<u64>,
     /// The peer's applied index at the last tick.
     applied: u64,
+    /// The limit on `ticks_without_progress`.
+    stall_limit: u64,
     ticks: u64,
     ticks_without_progress: u64,
     /// The ticks at which the peer did not lead, or its region was stalled.
@@ -109,6 +114,7 @@ struct Limits {
     without_service: u64,
     replica_read: u64,
     without_progress: u64,
+    total: u64,
 }
 
 impl Wait {
@@ -133,14 +139,14 @@ impl Wait {
         };
         has_lost_quorum
             || self.ticks_without_service >= without_service
-            || self.ticks_without_progress >= limits.without_progress
-            || self.ticks >= LONGEST_WAIT * limits.without_progress
+            || self.ticks_without_progress >= self.stall_limit
+            || self.ticks >= limits.total
     }
 
-    /// Whether the region itself holds the request up. Other kinds of request may wait in a region that is just idle.
-    fn proves_stall(&self, limits: &Limits) -> bool {
+    /// Whether the region has held the request up for this long. Other kinds may wait in a region that is just idle.
+    fn is_held_for(&self, ticks: u64) -> bool {
         matches!(self.kind, WaitKind::Write { .. } | WaitKind::LeaderRead | WaitKind::ReplicaRead)
-            && self.ticks_without_progress >= limits.without_progress
+            && self.ticks_without_progress >= ticks
     }
 
     /// Responds, if that has not happened yet. Returns whether nothing is left to watch.
@@ -203,17 +209,21 @@ struct State {
     waits: Vec<Wait>,
     /// The regions whose leaders still hold a request that has expired for lack of progress.
     stalled: BTreeSet<u64>,
+    /// The slow regions, with the ticks for which they still count as such.
+    slow: BTreeMap<u64, u64>,
 }
 
 impl Watchdog {
     pub(crate) fn new(config: &Config) -> Self {
         let election = config.election_ticks as u64;
         let without_service = election + election / 2;
+        let without_progress = STALL_TICKS.max(STALL_TIMEOUTS * election);
         let limits = Limits {
             without_service,
             // The peer's own limit comes first, unless the peer is stuck.
             replica_read: config.read_wait_ticks.saturating_add(without_service),
-            without_progress: STALL_TICKS.max(STALL_TIMEOUTS * election),
+            without_progress,
+            total: LONGEST_WAIT * without_progress,
         };
         Self { limits, state: Mutex::default() }
     }
@@ -239,23 +249,30 @@ impl<E: Engine> Router<E> {
         }
         let (sender, response) = oneshot::channel();
         let responder = Arc::new(Responder(Mutex::new(Parts { guard, sender: Some(sender) })));
+        let Watchdog { limits, state } = &self.ext().watchdog;
+        let mut state = lock(state);
         let wait = Wait {
             responder: Arc::<Responder<T>>::downgrade(&responder),
             region_id,
             kind,
             led_in: if let WaitKind::Write { term: term @ 1.. } = kind { Some(term) } else { None },
             applied: 0,
+            stall_limit: if state.slow.contains_key(&region_id) { limits.total } else { limits.without_progress },
             ticks: 0,
             ticks_without_progress: 0,
             ticks_without_service: 0,
         };
-        let mut state = lock(&self.ext().watchdog.state);
         // A read that needs a timestamp may still be served under the lease.
         if kind != WaitKind::Scheduler && state.stalled.contains(&region_id) {
             return Err(too_slow(region_id));
         }
         state.waits.push(wait);
         Ok((responder, response))
+    }
+
+    /// Whether the region has stalled recently, so that its new requests may wait longer for progress.
+    pub fn has_stalled_recently(&self, region_id: u64) -> bool {
+        lock(&self.ext().watchdog.state).slow.contains_key(&region_id)
     }
 
     /// Ends the waits that have reached a limit. Called at every tick.
@@ -265,7 +282,7 @@ impl<E: Engine> Router<E> {
             let mut state = lock(state);
             (std::mem::take(&mut state.waits), state.stalled.clone())
         };
-        let (mut statuses, mut stalled) = (BTreeMap::new(), BTreeSet::new());
+        let (mut statuses, mut stalled, mut slow) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         waits.retain_mut(|wait| {
             if wait.responder.strong_count() == 0 {
                 return false;
@@ -273,13 +290,19 @@ impl<E: Engine> Router<E> {
             let id = wait.region_id;
             let status = statuses.entry(id).or_insert_with(|| self.statuses_mut().get(&id).cloned()).as_ref();
             let must_end = wait.tick(status, were_stalled.contains(&id), limits);
-            if leads(status) && wait.proves_stall(limits) {
-                stalled.insert(id);
+            if leads(status) && wait.is_held_for(limits.without_progress) {
+                slow.insert(id, limits.total);
+                stalled.extend(wait.is_held_for(wait.stall_limit).then_some(id));
             }
             !(must_end && wait.end(status))
         });
         let mut state = lock(state);
         waits.append(&mut state.waits);
-        *state = State { waits, stalled };
+        (state.waits, state.stalled) = (waits, stalled);
+        state.slow.append(&mut slow);
+        state.slow.retain(|_, ticks| {
+            *ticks -= 1;
+            *ticks > 0
+        });
     }
 }

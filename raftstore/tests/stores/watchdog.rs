@@ -258,6 +258,19 @@ fn slow_writes_complete_and_their_progress_extends_a_wait_up_to_a_minute() {
 }
 
 #[test]
+fn a_region_that_is_slower_than_the_limit_completes_writes_from_the_second_on() {
+    let mut test = Fixture::new();
+    for (pause, succeeds) in [(0, false), (0, true), (0, true), (60, false)] {
+        test.cluster.tick(pause * SECOND);
+        test.lose_entries();
+        let mut write = test.put();
+        test.cluster.tick(20 * SECOND);
+        test.heal();
+        assert_eq!(write.response().is_ok(), succeeds);
+    }
+}
+
+#[test]
 fn a_request_in_the_mailbox_of_a_blocked_poller_ends() {
     let mut test = Fixture::new();
     let parts = test.cluster.store(test.leader).parts.take().unwrap();

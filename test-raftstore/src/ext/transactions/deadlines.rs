@@ -3,7 +3,8 @@
 //! Time is counted in the store's ticks, except while the simulator itself delays a request that could continue.
 //!
 //! Owner: the driver. Invariant L-RESPONSE: no request waits for more than two election timeouts on a store that does
-//! not lead its region, for more than [`STALL_TICKS`] in which its replica applies nothing, or for [`TOTAL_TICKS`].
+//! not lead its region, for more than [`STALL_TICKS`] in which neither it nor its replica advances, or for
+//! [`TOTAL_TICKS`]. The second limit does not hold just after a stall, which has shown that the region is that slow.
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,7 @@ struct Request {
     /// False from its wake-up until its turn.
     is_waiting: bool,
     stage: Option<Stage>,
+    follows_stall: bool,
     applied: u64,
     ticks: u64,
     ticks_without_progress: u64,
@@ -48,13 +50,17 @@ impl Deadlines {
     pub(super) fn on_wake_up(&mut self, task: TaskId) {
         self.0.entry(task).and_modify(|request| request.is_waiting = false);
     }
-
-    pub(super) fn after_turn(&mut self, task: TaskId, stage: Option<Stage>) {
-        self.0.entry(task).and_modify(|request| (request.is_waiting, request.stage) = (true, stage));
-    }
 }
 
 impl Simulation {
+    /// A task of `store` has had its turn, and now waits in `stage`.
+    pub(super) fn note_wait(&mut self, store: u64, task: TaskId, stage: Option<Stage>) {
+        let Some(request) = self.ext.transactions.deadlines.0.get_mut(&task) else { return };
+        let running = self.stores[&store].running.as_ref();
+        request.follows_stall |= running.is_some_and(|it| it.parts.router.has_stalled_recently(request.region));
+        (request.is_waiting, request.stage, request.ticks_without_progress) = (true, stage, 0);
+    }
+
     /// Counts a tick of `store` for its requests.
     pub(crate) fn check_deadlines(&mut self, store: u64) -> Result<(), Broken> {
         let (sim_store, transactions) = (&self.stores[&store], &mut self.ext.transactions);
@@ -70,7 +76,8 @@ impl Simulation {
             let has_advanced = std::mem::replace(&mut request.applied, applied) != applied;
             let leads = peer.is_some_and(|peer| peer.role == PeerRole::Leader);
             request.ticks += 1;
-            request.ticks_without_progress = if has_advanced { 0 } else { request.ticks_without_progress + 1 };
+            request.ticks_without_progress =
+                if has_advanced || request.follows_stall { 0 } else { request.ticks_without_progress + 1 };
             request.ticks_without_leadership = if leads { 0 } else { request.ticks_without_leadership + 1 };
             // A follower read may wait for a timestamp, and then for its leader.
             let extra =

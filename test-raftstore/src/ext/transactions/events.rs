@@ -125,7 +125,9 @@ impl Simulation {
         stages::reset();
         self.ext.transactions.tasks.poll(task);
         let stage = stages::collect(&mut Default::default());
-        self.ext.transactions.deadlines.after_turn(task, stage);
+        if let Some(store) = store {
+            self.note_wait(store, task, stage);
+        }
         if stage == Some(Stage::Conflict) {
             self.ext.transactions.desk.count_call("hot key", "waited");
         }
