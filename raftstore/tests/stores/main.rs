@@ -48,3 +48,4 @@ mod split_by_size;
 mod strangers;
 mod threads;
 mod transfer;
+mod watchdog;
