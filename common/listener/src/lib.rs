@@ -13,6 +13,7 @@
 mod bounded;
 mod connection;
 mod files;
+mod keepalive;
 mod messages;
 mod serve;
 #[cfg(test)]

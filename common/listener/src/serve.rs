@@ -37,8 +37,12 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::server::Connected;
 
+use crate::keepalive::Watched;
+
 /// Rounds of a connection before others get their turn.
 const ROUNDS: usize = 16;
+/// hyper's pings must have a timeout, but [`Watched`] decides when a client is dead.
+const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// How HTTP/2 is spoken.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +55,7 @@ pub struct Http2 {
     pub concurrent_streams: Option<u32>,
     /// Time between two pings.
     pub ping_interval: Duration,
-    /// A connection that answers no ping for this long is closed.
+    /// A connection that sends nothing for this long after a ping is closed. Responses in flight add to the time.
     pub ping_timeout: Duration,
     /// Some requests wait without giving their thread back.
     pub requests_may_block: bool,
@@ -71,7 +75,7 @@ impl Http2 {
             .initial_connection_window_size(self.connection_window)
             .max_concurrent_streams(self.concurrent_streams)
             .keep_alive_interval(self.ping_interval)
-            .keep_alive_timeout(self.ping_timeout);
+            .keep_alive_timeout(NEVER);
         if self.takes_http1 { builder } else { builder.http2_only() }
     }
 }
@@ -109,6 +113,7 @@ where
     S::Future: Send + 'static,
 {
     let info = connection.connect_info();
+    let connection = Watched::new(connection, http2.ping_interval.saturating_add(http2.ping_timeout));
     let service = RefCell::new(service);
     let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);

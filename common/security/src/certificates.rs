@@ -21,7 +21,7 @@ use crate::expiry::Expiry;
 use crate::{Error, Result, Settings};
 
 /// How long the other side may take to agree on a key.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE: Duration = Duration::from_secs(10);
 
 /// The TLS certificates of a process, shared by its clones. The default has none, and connects without TLS.
 ///

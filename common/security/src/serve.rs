@@ -33,7 +33,7 @@ use crate::limited::{self, Guard};
 use crate::roles::{self, Role};
 
 /// From the connection to the caller's first words.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Handshakes that run at a time. Each takes some tens of kilobytes.
 const HANDSHAKES: usize = 1024;
