@@ -31,7 +31,7 @@ const MESSAGES: usize = 64;
 /// A transaction that is open for so long may have lost its client.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for one update of the service safe point.
-const HOLD_PATIENCE: Duration = Duration::from_secs(2);
+const HOLD_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The committed changes of a key range, in batches and in commit order.
 ///
@@ -128,7 +128,8 @@ impl Client {
         let ((to, batches), (processed, progress)) = (mpsc::channel(BATCHES), watch::channel(since));
         let feed = Feed::in_keyspace(self.keyspace_id(), self.scheduler().cluster_id(), range, since, old_values);
         let driver = feed.map(|feed| Driver::new(self.sender().clone(), feed));
-        let hold = FeedHold::new(self.maintenance_with(HOLD_PATIENCE), name, since);
+        let timeout = HOLD_PATIENCE + self.scheduler().connection.path().slack();
+        let hold = FeedHold::new(self.maintenance_with(timeout), name, since);
         let task = tokio::spawn(async move {
             let Some(driver) = driver else { return };
             let run = async {

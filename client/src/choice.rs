@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use crate::connection::CALL_TIMEOUT;
 use crate::discovery::{Endpoints, cluster_of, combine, connect, members_of, members_over};
 use crate::error::{Error, Result};
+use crate::link::Path;
 
 /// How long an endpoint that shows no sign of life is waited for after another has responded.
 const GRACE: Duration = Duration::from_millis(250);
@@ -86,7 +87,8 @@ async fn probe(endpoints: &Endpoints, at: usize, responding: &AtomicUsize) -> Re
     let address = &endpoints.addresses[at];
     let channel = connect(endpoints, address).await?;
     let mut client = PdClient::new(channel.clone());
-    let Ok(state) = timeout(CALL_TIMEOUT, client.is_bootstrapped(IsBootstrappedRequest::default())).await else {
+    let request = client.is_bootstrapped(IsBootstrappedRequest::default());
+    let Some(state) = Path::to(address).timeout(CALL_TIMEOUT, request).await else {
         return Err(Error::Unreachable { causes: format!("{address}: no response within {CALL_TIMEOUT:?}") });
     };
     let has_data = state.is_ok_and(|response| response.get_ref().bootstrapped);

@@ -67,7 +67,7 @@ impl Client {
         let mut budget = self.sender().budget();
         let stamped = Duration::from_millis(kv_types::timestamp::physical(self.sender().timestamp(&mut budget).await?));
         loop {
-            match self.scheduler().get_time().await {
+            match budget.at_scheduler(&**self.sender().cluster(), self.scheduler().get_time()).await? {
                 Ok(time) => return Ok(time.map_or(stamped, |time| time.min(stamped))),
                 Err(error) => budget.wait(&**self.sender().cluster(), Reason::Scheduler, &error.to_string()).await?,
             }
@@ -103,6 +103,11 @@ impl MemberClock {
     /// The member's copy of the cluster time.
     pub fn time(&self) -> &ClusterClock {
         &self.time
+    }
+
+    /// [`ClusterClock::ttl_margin`] at this moment.
+    pub fn ttl_margin(&self) -> Option<u64> {
+        self.time.ttl_margin((self.read)())
     }
 
     /// The vote that first confirmed the time. A scheduler passes its counts on with the time.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::Logger;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 
@@ -29,8 +30,8 @@ use crate::store_links::{Link, Links, StoreChannel};
 
 /// The default timeout of a call.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The timeout of a request outside a store's `BatchCommands` stream.
-const UNARY_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a call waits for the current address of a store whose last address is known.
+const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
 /// Reads and writes keys without transactions. Get one from [`Client::raw`].
 ///
@@ -145,13 +146,13 @@ impl Client {
         Self::connect_with(endpoints, PATIENCE, logger).await
     }
 
-    /// Like [`connect`](Self::connect), with `patience` as the [timeout](crate#retries-and-timeouts) of each later read
-    /// and write.
+    /// Like [`connect`](Self::connect), with `patience` as the [timeout](crate#retries-and-timeouts) of each call.
+    /// Connecting, and a call of [`scheduler`](Self::scheduler), gets at least one second.
     ///
     /// # Errors
     /// Those of [`connect`](Self::connect).
     pub async fn connect_with(endpoints: impl Into<Endpoints>, patience: Duration, logger: Logger) -> Result<Self> {
-        let endpoints = endpoints.into().with_forwarding().without_empty_minority();
+        let endpoints = endpoints.into().with_forwarding().without_empty_minority().with_timeout(patience);
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
         Ok(Self::with_scheduler(scheduler, security, patience))
@@ -160,9 +161,17 @@ impl Client {
     /// Creates a client over an existing connection to the scheduler. `security` applies to the connections to stores,
     /// and `patience` is the timeout of each read and write.
     pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
-        let (directory, place, commits) = Default::default();
-        let stores =
-            Stores { scheduler, links: Links::new(security), directory, place, commits, began: Instant::now() };
+        let (directory, reloading, place, commits, waits_for_transfers) = Default::default();
+        let stores = Stores {
+            scheduler,
+            links: Links::new(security),
+            directory,
+            reloading,
+            place,
+            commits,
+            waits_for_transfers,
+            began: Instant::now(),
+        };
         Self { sender: Sender::new(Arc::new(stores), patience) }
     }
 
@@ -171,6 +180,12 @@ impl Client {
     /// that the keyspace exists and is enabled.
     pub fn in_keyspace_id(&self, id: Option<u32>) -> Self {
         Self { sender: self.sender.clone().in_keyspace(id) }
+    }
+
+    /// Lets the calls of this client and its clones outlast their timeout, for up to ten minutes, while a request
+    /// or response may still be crossing a slow link. It suits a tool whose user has not chosen a timeout.
+    pub fn wait_for_transfers(&self) {
+        self.sender.cluster().waits_for_transfers.store(true, Ordering::Relaxed);
     }
 
     /// The id of its keyspace; `None` for API V1.
@@ -251,7 +266,10 @@ pub struct Stores {
     scheduler: SchedulerClient,
     links: Links,
     /// All stores, as the scheduler has last named them.
-    directory: RwLock<BTreeMap<u64, Store>>,
+    directory: Arc<RwLock<BTreeMap<u64, Store>>>,
+    /// Held by the task that reloads the directory.
+    reloading: Arc<Mutex<()>>,
+    waits_for_transfers: AtomicBool,
     /// Where the program is.
     place: RwLock<Vec<StoreLabel>>,
     /// Each running background commit holds a receiver.
@@ -267,7 +285,9 @@ impl Stores {
     /// Where a store is now. Without the scheduler, where it was: most do not move, and the leader of a region may have died together with it.
     fn address(&self, id: u64) -> BoxFuture<'_, Result<String, Unreachable>> {
         Box::pin(async move {
-            let reason = match self.load_directory().await {
+            let is_known = self.directory.read().unwrap_or_else(PoisonError::into_inner).contains_key(&id);
+            let loaded = if is_known { self.reload_directory().await } else { self.load_directory().await };
+            let reason = match loaded {
                 Ok(()) => format!("the cluster has no store {id}"),
                 Err(error) if error.is_retryable() => error.to_string(),
                 Err(error) => {
@@ -280,10 +300,26 @@ impl Stores {
         })
     }
 
-    async fn load_directory(&self) -> Result<()> {
-        let stores = self.scheduler.get_all_stores().await?.into_iter().map(|store| (store.id, store));
-        *self.directory.write().unwrap_or_else(PoisonError::into_inner) = stores.collect();
-        Ok(())
+    fn load_directory(&self) -> BoxFuture<'static, Result<()>> {
+        let (scheduler, directory) = (self.scheduler.clone(), self.directory.clone());
+        Box::pin(async move {
+            let stores = scheduler.get_all_stores().await?.into_iter().map(|store| (store.id, store));
+            *directory.write().unwrap_or_else(PoisonError::into_inner) = stores.collect();
+            Ok(())
+        })
+    }
+
+    /// Waits only briefly, so that a silent scheduler does not use up the call's time. A late result serves a retry.
+    async fn reload_directory(&self) -> Result<()> {
+        let reload = async {
+            let (turn, load) = (self.reloading.clone().lock_owned().await, self.load_directory());
+            let task = tokio::spawn(async move {
+                let _turn = turn;
+                load.await
+            });
+            task.await.unwrap_or(Ok(()))
+        };
+        tokio::time::timeout(ADDRESS_WAIT, reload).await.unwrap_or(Ok(()))
     }
 
     /// The link to a store that has not failed, or is healthy again.
@@ -347,7 +383,7 @@ impl Stores {
     fn channel(&self, store: u64) -> BoxFuture<'_, Result<StoreChannel, Unreachable>> {
         Box::pin(async move {
             let store = self.store(store).await?;
-            let dial = || async { store.route.with_timeout(UNARY_PATIENCE).connect().await };
+            let dial = || async { store.route.connect().await };
             store.channel.get_or_try_init(dial).await.cloned().map_err(Unreachable::unsent)
         })
     }
@@ -394,7 +430,7 @@ impl Cluster for Stores {
     }
 
     async fn timestamp(&self) -> Result<u64, Unreachable> {
-        let ts = self.scheduler.tso(1).await.map_err(Unreachable::unsent)?;
+        let ts = self.scheduler.timestamps.get(1).await.map_err(Unreachable::unsent)?;
         Ok(kv_types::timestamp::timestamp(ts.physical as u64, ts.logical as u64))
     }
 
@@ -444,6 +480,15 @@ impl Cluster for Stores {
 
     async fn sleep(&self, time: Duration) {
         tokio::time::sleep(time).await;
+    }
+
+    fn timer(&self, time: Duration) -> impl Future<Output = ()> + Send {
+        tokio::time::sleep(time)
+    }
+
+    fn is_transferring(&self, store: u64, waited: Duration) -> bool {
+        self.waits_for_transfers.load(Ordering::Relaxed)
+            && self.links.get(store).is_some_and(|link| link.route.path().is_transferring(waited))
     }
 
     fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {

@@ -15,17 +15,20 @@ use proto::memberpb::{self, members_client::MembersClient};
 use proto::operatorpb::{self, operators_client::OperatorsClient};
 use proto::pdpb::{self, pd_client::PdClient};
 use slog::{Logger, debug, error, info, warn};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::BoxFuture;
 use crate::backoff::Backoff;
 use crate::choice::{choose_cluster, foreign};
-use crate::discovery::{Endpoints, Found, Leader, discover};
+use crate::discovery::{Endpoints, Found, KEEPALIVE, Leader, discover};
 use crate::error::{Error, Result};
+use crate::link::Path;
 
-/// One attempt of one call.
+/// One attempt of one call, on a path without delay.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Calls ride out so long without a scheduler. Another one may lead after one second, and nobody should wait for much longer than that.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
@@ -33,6 +36,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_millis(250);
 /// A new client waits for so long for schedulers that elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
+/// A failure that took this long was a timeout, and not a refused connection.
+const SILENT_FAILURE: Duration = Duration::from_secs(2);
 /// How often a client that sends through a follower tries the leader again.
 const FORWARDING_CHECK: Duration = Duration::from_secs(5);
 /// How every release of the scheduler begins its rejection of a request for another cluster.
@@ -103,6 +108,8 @@ pub(crate) struct Connection {
     moves: watch::Sender<()>,
     /// A call was given up, and no scheduler has been found since.
     is_silent: AtomicBool,
+    /// A task looks for the leader after a cancelled call.
+    is_refreshing: AtomicBool,
     logger: Logger,
 }
 
@@ -111,16 +118,9 @@ impl Connection {
     pub(crate) fn open(endpoints: Endpoints, logger: Logger) -> BoxFuture<'static, Result<Arc<Self>>> {
         Box::pin(async move {
             let endpoints = endpoints.normalised()?;
-            let begin = Instant::now();
-            let cluster_id = choose_cluster(&endpoints).await?;
-            let found = loop {
-                match discover(&endpoints, &[], cluster_id).await {
-                    Err(Error::NoLeader { .. }) if begin.elapsed() < ELECTION => {
-                        tokio::time::sleep(ELECTION / 50).await
-                    }
-                    result => break result?,
-                }
-            };
+            let (after, addresses) = (endpoints.timeout(), endpoints.addresses.join(", "));
+            let mut last = Error::Unreachable { causes: format!("{addresses}: no response within {after:?}") };
+            let found = timeout(after, first_leader(&endpoints, &mut last)).await.map_err(|_| last)??;
             debug!(logger, "connected to the scheduler"; "leader" => &found.leader.address, "cluster_id" => found.cluster_id);
             Ok(Self::start(endpoints, found, logger))
         })
@@ -130,8 +130,8 @@ impl Connection {
     pub(crate) fn unopened(endpoints: Endpoints, cluster_id: u64, logger: Logger) -> Result<Arc<Self>> {
         let endpoints = endpoints.normalised()?;
         let address = endpoints.addresses.first().ok_or(Error::NoEndpoint)?.clone();
-        let channel = endpoints.remote(&address)?.connect_lazy();
-        let leader = Leader { address, channel, is_forwarded: false };
+        let channel = KEEPALIVE.connect_lazy(endpoints.remote(&address)?);
+        let leader = Leader { path: Path::to(&address), address, channel, is_forwarded: false };
         Ok(Self::start(endpoints, Found { cluster_id, leader, members: Vec::new() }, logger))
     }
 
@@ -144,8 +144,9 @@ impl Connection {
 
     fn start(endpoints: Endpoints, Found { cluster_id, leader, members }: Found, logger: Logger) -> Arc<Self> {
         let (members, leader) = (RwLock::new(members), RwLock::new(leader));
-        let (moves, is_silent) = (watch::Sender::new(()), AtomicBool::default());
-        let connection = Arc::new(Self { endpoints, members, cluster_id, leader, moves, is_silent, logger });
+        let (moves, is_silent, is_refreshing) = Default::default();
+        let connection =
+            Arc::new(Self { endpoints, members, cluster_id, leader, moves, is_silent, is_refreshing, logger });
         if connection.endpoints.may_forward {
             tokio::spawn(Self::end_forwarding(Arc::downgrade(&connection)));
         }
@@ -180,6 +181,15 @@ impl Connection {
 
     pub(crate) fn channel(&self) -> Channel {
         self.leader.read().unwrap_or_else(PoisonError::into_inner).channel.clone()
+    }
+
+    pub(crate) fn path(&self) -> Path {
+        self.leader.read().unwrap_or_else(PoisonError::into_inner).path.clone()
+    }
+
+    /// The limit of a call with all its retries.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.endpoints.timeout()
     }
 
     /// A handle on the current leader; clones share the connection.
@@ -264,7 +274,32 @@ impl Connection {
     }
 
     /// Makes one call, again with backoff while the transport fails; checks the response's header.
-    pub(crate) async fn call<Req, Resp, F, Fut>(&self, method: &'static str, request: Req, send: F) -> Result<Resp>
+    pub(crate) async fn call<Req, Resp, F, Fut>(
+        self: &Arc<Self>,
+        method: &'static str,
+        request: Req,
+        send: F,
+    ) -> Result<Resp>
+    where
+        Req: Clone,
+        Resp: Answer,
+        F: Fn(PdClient<Channel>, Req) -> Fut,
+        Fut: Future<Output = std::result::Result<Response<Resp>, Status>>,
+    {
+        let (unfinished, mut last) = (UnfinishedCall(self), Error::Timeout { method, after: self.timeout() });
+        let result = timeout(self.timeout(), self.retry(method, request, send, &mut last)).await.map_err(|_| last)?;
+        std::mem::forget(unfinished);
+        result
+    }
+
+    /// `last` receives each error that is retried.
+    async fn retry<Req, Resp, F, Fut>(
+        &self,
+        method: &'static str,
+        request: Req,
+        send: F,
+        last: &mut Error,
+    ) -> Result<Resp>
     where
         Req: Clone,
         Resp: Answer,
@@ -275,8 +310,8 @@ impl Connection {
         self.look_again().await;
         let mut attempt = 1;
         loop {
-            let error = match tokio::time::timeout(CALL_TIMEOUT, send(self.leader(), request.clone())).await {
-                Ok(Ok(response)) => match response.get_ref().header().map_or(0, |header| header.cluster_id) {
+            let error = match self.path().timeout(CALL_TIMEOUT, Box::pin(send(self.leader(), request.clone()))).await {
+                Some(Ok(response)) => match response.get_ref().header().map_or(0, |header| header.cluster_id) {
                     // A scheduler serves `GetMembers` and the etcd API to clients of any cluster.
                     other if other != 0 && other != self.cluster_id => {
                         let message = format!("{MISMATCH}: a scheduler of cluster {other} responded");
@@ -284,8 +319,8 @@ impl Connection {
                     }
                     _ => return checked(method, response.into_inner()),
                 },
-                Ok(Err(status)) => Error::from_status(method, &status),
-                Err(_) => Error::Timeout { method, after: CALL_TIMEOUT },
+                Some(Err(status)) => Error::from_status(method, &status),
+                None => Error::Timeout { method, after: CALL_TIMEOUT },
             };
             let error = self.skip_foreign(error).await?;
             if !error.is_transport() {
@@ -299,9 +334,48 @@ impl Connection {
             warn!(self.logger, "scheduler call failed, retrying"; "method" => method, "attempt" => attempt,
                 "delay_ms" => delay.as_millis() as u64, "error" => %error);
             attempt += 1;
+            *last = error;
             tokio::time::sleep(delay).await;
             self.refresh().await;
         }
+    }
+}
+
+/// Looks for the leader when a call is cancelled. Otherwise callers whose timeout is shorter than an attempt would
+/// never leave a frozen leader.
+struct UnfinishedCall<'a>(&'a Arc<Connection>);
+
+impl Drop for UnfinishedCall<'_> {
+    fn drop(&mut self) {
+        if let Ok(runtime) = Handle::try_current()
+            && !self.0.is_refreshing.swap(true, Ordering::Relaxed)
+        {
+            let connection = self.0.clone();
+            runtime.spawn(async move {
+                connection.refresh().await;
+                connection.is_refreshing.store(false, Ordering::Relaxed);
+            });
+        }
+    }
+}
+
+/// Finds the leader for a new client. `last` receives each error that is retried.
+async fn first_leader(endpoints: &Endpoints, last: &mut Error) -> Result<Found> {
+    let (began, mut cluster_id) = (Instant::now(), None);
+    loop {
+        let attempt = async {
+            if cluster_id.is_none() {
+                cluster_id = choose_cluster(endpoints).await?;
+            }
+            discover(endpoints, &[], cluster_id).await
+        };
+        *last = match attempt.await {
+            Err(error @ Error::NoLeader { .. }) if began.elapsed() < ELECTION => error,
+            // If the link is only slow, the late responses lengthen the next attempt's timeouts.
+            Err(error @ Error::Unreachable { .. }) if (SILENT_FAILURE..ELECTION).contains(&began.elapsed()) => error,
+            result => return result,
+        };
+        tokio::time::sleep(ELECTION / 50).await;
     }
 }
 

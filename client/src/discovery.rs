@@ -13,11 +13,12 @@ use tonic::transport::{Channel, Endpoint as Remote};
 
 use crate::connection::{CALL_TIMEOUT, checked, with_sources};
 use crate::error::{Error, Result};
+use crate::link::{Keepalive, Path};
 
-/// Establishing one TCP connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Idle connections are probed, so that a dead scheduler is noticed before the next call needs it.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Calls have shorter timeouts of their own, so this matters only to streams and idle connections.
+pub(crate) const KEEPALIVE: Keepalive = Keepalive::from_secs(10, 20);
+/// A timeout that suits a read may be too short to find a leader.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The addresses of a cluster's schedulers, and the [TLS](crate#tls) certificates with which to connect.
 #[derive(Clone, Default)]
@@ -28,6 +29,7 @@ pub struct Endpoints {
     pub(crate) may_forward: bool,
     pub(crate) cluster_id: Option<u64>,
     pub(crate) distrusts_empty_minority: bool,
+    timeout: Option<Duration>,
 }
 
 impl Endpoints {
@@ -53,6 +55,15 @@ impl Endpoints {
         Self { may_forward: true, ..self }
     }
 
+    /// Limits connecting, and each call to the scheduler with its retries, to `timeout`, but at least one second.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout.max(SHORTEST_TIMEOUT)), ..self }
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::MAX)
+    }
+
     /// The certificates.
     pub(crate) fn security(&self) -> &Security {
         &self.security
@@ -68,9 +79,7 @@ impl Endpoints {
 
     pub(crate) fn remote(&self, address: &str) -> Result<Remote> {
         let remote = self.security.endpoint(address);
-        let remote = remote
-            .map_err(|error| Error::BadEndpoint { endpoint: address.to_owned(), reason: with_sources(&error) })?;
-        Ok(remote.connect_timeout(CONNECT_TIMEOUT).http2_keep_alive_interval(KEEP_ALIVE).keep_alive_while_idle(true))
+        remote.map_err(|error| Error::BadEndpoint { endpoint: address.to_owned(), reason: with_sources(&error) })
     }
 }
 
@@ -86,6 +95,7 @@ impl From<Vec<String>> for Endpoints {
 pub(crate) struct Leader {
     pub(crate) address: String,
     pub(crate) channel: Channel,
+    pub(crate) path: Path,
     /// This is a follower that forwards to the leader.
     pub(crate) is_forwarded: bool,
 }
@@ -176,7 +186,7 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
     let urls = answer.leader.as_ref().map(addresses_of).unwrap_or_default();
     let found = |address: String, channel, is_forwarded| Found {
         cluster_id,
-        leader: Leader { address, channel, is_forwarded },
+        leader: Leader { path: Path::to(&address), address, channel, is_forwarded },
         members,
     };
     if answer.members.len() <= 1 || urls.iter().any(|address| address == endpoint) {
@@ -193,7 +203,7 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
     }
     if endpoints.may_forward && !urls.is_empty() {
         let remote = endpoints.remote(endpoint)?.user_agent(proto::FORWARDING_USER_AGENT);
-        if let Ok(channel) = proto::client::connect(remote.expect("invariant: a valid header value")).await {
+        if let Ok(channel) = KEEPALIVE.connect(remote.expect("invariant: a valid header value")).await {
             return Ok(found(endpoint.to_owned(), channel, true));
         }
     }
@@ -211,7 +221,7 @@ pub(crate) fn cluster_of(endpoint: &str, response: &pdpb::GetMembersResponse) ->
 }
 
 pub(crate) async fn connect(endpoints: &Endpoints, address: &str) -> Result<Channel> {
-    let connected = proto::client::connect(endpoints.remote(address)?).await;
+    let connected = KEEPALIVE.connect(endpoints.remote(address)?).await;
     connected.map_err(|error| Error::Unreachable { causes: format!("{address}: {}", with_sources(&error)) })
 }
 
@@ -228,14 +238,14 @@ pub(crate) async fn members_over(
     let unreachable = |reason: String| Error::Unreachable { causes: format!("{address}: {reason}") };
     let mut client = PdClient::new(channel);
     let request = pdpb::GetMembersRequest::default();
-    let response = match tokio::time::timeout(CALL_TIMEOUT, client.get_members(request)).await {
-        Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+    let response = match Path::to(address).timeout(CALL_TIMEOUT, client.get_members(request)).await {
+        Some(Ok(response)) => response.into_inner(),
+        Some(Err(status)) if status.code() == Code::Unimplemented => {
             let reason = if status.message().is_empty() { "it does not serve the PD API" } else { status.message() };
             return Err(Error::NotAScheduler { endpoint: address.to_owned(), reason: reason.to_owned() });
         }
-        Ok(Err(status)) => return Err(unreachable(describe_failure(&status, endpoints.security.is_on()))),
-        Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
+        Some(Err(status)) => return Err(unreachable(describe_failure(&status, endpoints.security.is_on()))),
+        None => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
     };
     checked("GetMembers", response)
 }

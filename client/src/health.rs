@@ -8,13 +8,13 @@
 use std::time::Duration;
 
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::store_links::StoreChannel;
+use crate::store_links::{Route, StoreChannel};
 
 /// So long after the start of a check calls wait for it: a store that is back, and near, has answered by then. One that is far costs a retry.
 const GRACE: Duration = Duration::from_millis(100);
@@ -37,9 +37,9 @@ impl Health {
     pub(crate) async fn check(
         &self,
         connected: Result<StoreChannel, String>,
-        is_forwarded: bool,
+        route: &Route,
     ) -> Result<StoreChannel, String> {
-        let checked = async { ask(connected?, is_forwarded).await }.await;
+        let checked = async { ask(connected?, route).await }.await;
         // The first verdict stands.
         let _ = self.verdict.set(checked.clone().map(drop));
         checked
@@ -61,10 +61,11 @@ impl Health {
     }
 }
 
-async fn ask(channel: StoreChannel, is_forwarded: bool) -> Result<StoreChannel, String> {
+async fn ask(channel: StoreChannel, route: &Route) -> Result<StoreChannel, String> {
     let mut client = HealthClient::new(channel.clone());
-    let answer = timeout(PATIENCE, client.check(HealthCheckRequest::default())).await;
-    match answer.map_err(|_| "the health check timed out".to_owned())? {
+    let is_forwarded = route.is_forwarded();
+    let answer = route.path().timeout(PATIENCE, client.check(HealthCheckRequest::default())).await;
+    match answer.ok_or_else(|| "the health check timed out".to_owned())? {
         Ok(answer) if is_forwarded && !answer.metadata().contains_key(proto::WAS_FORWARDED) => {
             Err("the proxy store does not forward requests".to_owned())
         }
@@ -83,7 +84,6 @@ mod tests {
     use tonic::transport::{Endpoint, Server};
 
     use super::*;
-    use crate::store_links::Route;
     use crate::store_stream::StoreStream;
 
     async fn listen() -> (TcpListener, Endpoint) {
@@ -110,7 +110,8 @@ mod tests {
         {
             reporter.set_service_status("", status).await;
             let health = Health::unknown();
-            let checked = health.check(Route::direct(endpoint.clone()).connect().await, false).await;
+            let route = Route::direct(endpoint.clone());
+            let checked = health.check(route.connect().await, &route).await;
             assert_eq!((checked.is_ok(), health.verdict().await.is_ok()), (is_back, is_back));
         }
     }

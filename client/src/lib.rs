@@ -70,7 +70,7 @@
 //! | Error | A commit | A raw write |
 //! |---|---|---|
 //! | [`CallError::Undetermined`] | Is applied in full or not at all | May be applied |
-//! | [`CallError::TimedOut`] | Is not applied | May be applied |
+//! | [`CallError::TimedOut`] | Is not applied | Is not applied, except for part of a batch or range |
 //! | Any other | Is not applied | Is rejected, but an earlier attempt, or part of a batch or range, may be applied |
 //!
 //! A raw write that gets no response is sent again, so it can be applied twice. Only a compare-and-swap is not resent.
@@ -85,9 +85,8 @@
 //! of other transactions. [`transact`](client_core::TxnClient::transact) also reruns a whole transaction after a
 //! conflict or another [retryable](CallError::is_retryable) error. It never repeats an undetermined commit.
 //!
-//! A call retries for 20 seconds, or for the time given to [`Client::connect_with`]; a scan has that time for each
-//! page. The deadline is checked between attempts, so a slow request or the cleanup after a failed commit can exceed
-//! it. For a strict limit, wrap the call in [`tokio::time::timeout()`].
+//! A call ends within 20 seconds, or within the time given to [`Client::connect_with`], even if a member never
+//! responds. A scan has that time for each page, and a batch or commit of more than 512 KiB for each request.
 //!
 //! # TLS
 //!
@@ -146,6 +145,8 @@ mod feed_hold;
 mod health;
 mod keyspace;
 mod keyspace_admin;
+#[doc(hidden)]
+pub mod link;
 mod maintenance;
 mod operators;
 mod pre_split;

@@ -65,7 +65,8 @@ impl Client {
     /// regions that result. With TLS this needs the operator role.
     ///
     /// # Errors
-    /// [`CallError::TimedOut`], or [`CallError::Refused`] if the region cannot be split there.
+    /// [`CallError::TimedOut`], [`CallError::Undetermined`], or [`CallError::Refused`] if the region cannot be split
+    /// there.
     pub async fn split_region(
         &self,
         place: &[u8],
@@ -77,7 +78,9 @@ impl Client {
             let call = sender.cluster().unary(store, |mut rpc| async move { rpc.split_region(request).await });
             call.await.map(|mut response| (response.region_error.take(), response))
         };
-        let mut response = sender.ask_with(place, send, &mut sender.budget()).await?;
+        let mut budget = sender.budget();
+        let mut response =
+            sender.ask_with(place, send, &mut budget).await.map_err(|error| budget.write_error(error))?;
         response.errors.pop().map_or(Ok(response.regions), |error| Err(CallError::Refused(error.abort)))
     }
 }

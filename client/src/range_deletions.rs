@@ -56,7 +56,8 @@ impl Client {
     async fn announced_until(&self) -> Result<Option<u64>> {
         let (sender, mut budget) = (self.sender(), self.sender().budget());
         loop {
-            match self.scheduler().etcd_get(range_deletion_key(self.keyspace_id())).await {
+            let request = self.scheduler().etcd_get(range_deletion_key(self.keyspace_id()));
+            match budget.at_scheduler(&**sender.cluster(), request).await? {
                 Ok(value) => return Ok(value.and_then(|value| str::from_utf8(&value).ok()?.parse().ok())),
                 // An earlier release denies this key to a limited certificate, and its stores announce nothing.
                 Err(crate::Error::Status { code: Code::PermissionDenied, .. }) => return Ok(None),

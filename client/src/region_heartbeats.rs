@@ -189,9 +189,11 @@ async fn run_stream(
     let (sender, receiver) = mpsc::channel(IN_FLIGHT);
     let mut client = connection.leader();
     let opening = client.region_heartbeat(ReceiverStream::new(receiver));
-    let mut incoming = tokio::time::timeout(CALL_TIMEOUT, opening)
+    let mut incoming = connection
+        .path()
+        .timeout(CALL_TIMEOUT, opening)
         .await
-        .map_err(|_| Error::Timeout { method: METHOD, after: CALL_TIMEOUT })?
+        .ok_or(Error::Timeout { method: METHOD, after: CALL_TIMEOUT })?
         .map_err(|status| Error::from_status(METHOD, &status))?
         .into_inner();
     info!(connection.logger(), "region heartbeat stream open");

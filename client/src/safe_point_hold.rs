@@ -128,7 +128,7 @@ impl Barrier {
         }
         let (sender, mut budget) = (self.client.sender(), self.client.sender().budget());
         loop {
-            match request().await {
+            match budget.at_scheduler(&**sender.cluster(), request()).await? {
                 Ok(()) => return Ok(true),
                 Err(Error::Status { code: Code::Unimplemented, .. }) => return Ok(false),
                 Err(Error::Refused { message, .. }) if message.contains(TOO_OLD) => {

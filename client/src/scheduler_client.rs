@@ -20,13 +20,14 @@ use crate::timestamps::Timestamps;
 
 /// A client of the scheduler (PD in TiKV), for stores and administration tools. Clones share one connection.
 ///
-/// It follows the schedulers' leader. Each attempt has a timeout of three seconds, and transport failures are retried
-/// for about five seconds, so a request may be executed twice. Any call can fail with such an [`Error`], besides those
+/// It follows the schedulers' leader. Each attempt has a timeout of three seconds, or more on a slow link, and
+/// transport failures are retried for about five seconds, so a request may be executed twice.
+/// Any call can fail with such an [`Error`], besides those
 /// that it lists. Region keys are in the [encoding of region boundaries](client_core::Layout::place).
 #[derive(Clone)]
 pub struct SchedulerClient {
     pub(crate) connection: Arc<Connection>,
-    timestamps: Timestamps,
+    pub(crate) timestamps: Timestamps,
 }
 
 impl SchedulerClient {
@@ -326,7 +327,10 @@ impl SchedulerClient {
     ///
     /// They are greater than all that were issued before. Concurrent calls are batched into one request.
     pub async fn tso(&self, count: u32) -> Result<pdpb::Timestamp> {
-        self.timestamps.get(count).await
+        let after = self.connection.timeout();
+        tokio::time::timeout(after, self.timestamps.get(count))
+            .await
+            .map_err(|_| Error::Timeout { method: "Tso", after })?
     }
 
     /// The GC safe point, below which stores may delete old versions.

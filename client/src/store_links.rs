@@ -23,8 +23,10 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::connection::with_sources;
-use crate::store_stream::{StoreStream, watched};
+use crate::link::{Keepalive, Path};
+use crate::store_stream::StoreStream;
 
+const KEEPALIVE: Keepalive = Keepalive::from_secs(1, 2);
 /// Stores that one search asks to forward.
 const CANDIDATES: usize = 4;
 /// The shortest time between two searches for one store, which is usually just down.
@@ -57,24 +59,23 @@ pub(crate) struct Route {
 
 impl Route {
     pub(crate) fn direct(endpoint: Endpoint) -> Self {
-        Self { first_hop: watched(endpoint), target: ForwardTo(None) }
+        Self { first_hop: endpoint, target: ForwardTo(None) }
     }
 
     pub(crate) fn through(first_hop: Endpoint, target: &str) -> Option<Self> {
-        Some(Self { first_hop: watched(first_hop), target: ForwardTo(Some(target.parse().ok()?)) })
+        Some(Self { first_hop, target: ForwardTo(Some(target.parse().ok()?)) })
     }
 
     pub(crate) fn is_forwarded(&self) -> bool {
         self.target.0.is_some()
     }
 
-    /// The same route with a time limit for each call.
-    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { first_hop: self.first_hop.clone().timeout(timeout), target: self.target.clone() }
+    pub(crate) fn path(&self) -> Path {
+        Path::of(self.first_hop.uri())
     }
 
     pub(crate) async fn connect(&self) -> Result<StoreChannel, String> {
-        let channel = proto::client::connect(self.first_hop.clone()).await.map_err(|error| with_sources(&error))?;
+        let channel = KEEPALIVE.connect(self.first_hop.clone()).await.map_err(|error| with_sources(&error))?;
         Ok(InterceptedService::new(channel, self.target.clone()))
     }
 }

@@ -12,7 +12,6 @@
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use client_core::Unreachable;
 use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
@@ -22,7 +21,6 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use slab::Slab;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::Stream;
-use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
 use crate::health::Health;
@@ -33,13 +31,6 @@ const QUEUE: usize = 4096;
 /// The most calls of one message, and when it is full before. One call may be larger on its own.
 const TOGETHER: usize = 256;
 const MESSAGE_BYTES: usize = 1 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A store that does not answer a ping for so long is taken for dead.
-const SILENCE: Duration = Duration::from_secs(2);
-/// No command takes that long; a store that is asked for one has forgotten it.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Except a flashback, which may rewrite a whole region.
-const FLASHBACK_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Who waits for an answer.
 struct Reply {
@@ -128,36 +119,24 @@ impl StoreStream {
         self.is_healthy()
     }
 
-    /// Sends a command and waits for its answer.
+    /// Sends a command and waits for its answer. The caller's budget bounds both.
     pub(crate) async fn send(&self, command: Cmd) -> Result<Answer, Unreachable> {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, size: command.encoded_len() };
-        let patience = if matches!(command, Cmd::FlashbackToVersion(_)) { FLASHBACK_PATIENCE } else { PATIENCE };
         let closed = "the connection was closed";
         self.calls.send(Call { command, reply }).await.map_err(|_| Unreachable::unsent(closed))?;
-        let lost = |reason: &str| Unreachable { reason: reason.to_owned(), is_unsent: false, is_final: false };
-        match tokio::time::timeout(patience, answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(lost(closed)),
-            Err(_) => Err(lost(&format!("no response within {} s", patience.as_secs()))),
-        }
+        let lost = |_| Unreachable { is_unsent: false, ..Unreachable::unsent(closed) };
+        answer.await.map_err(lost)?
     }
-}
-
-/// The same endpoint, whose connections break when the store is silent.
-pub(crate) fn watched(endpoint: Endpoint) -> Endpoint {
-    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
-    endpoint.http2_keep_alive_interval(SILENCE / 2).keep_alive_timeout(SILENCE)
 }
 
 /// Lives as long as the stream.
 async fn carry(route: Route, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
     let waiting = Waiting::default();
     let mut outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
-    let is_forwarded = route.is_forwarded();
     let mut connected = route.connect().await;
     if let Some(health) = health {
-        connected = health.check(connected, is_forwarded).await;
+        connected = health.check(connected, &route).await;
     }
     match connected {
         Err(reason) => {

@@ -98,10 +98,10 @@ async fn fetch(connection: &Connection, stream: &mut Option<TsoStream>, count: u
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(250));
     let (mut attempt, began) = (1, Instant::now());
     loop {
-        let error = match tokio::time::timeout(CALL_TIMEOUT, exchange(connection, stream, count)).await {
-            Ok(Ok(timestamp)) => return Ok(timestamp),
-            Ok(Err(error)) => error,
-            Err(_) => Error::Timeout { method: METHOD, after: CALL_TIMEOUT },
+        let error = match connection.path().timeout(CALL_TIMEOUT, exchange(connection, stream, count)).await {
+            Some(Ok(timestamp)) => return Ok(timestamp),
+            Some(Err(error)) => error,
+            None => Error::Timeout { method: METHOD, after: CALL_TIMEOUT },
         };
         *stream = None;
         let error = connection.skip_foreign(error).await?;

@@ -31,7 +31,7 @@ mod stores;
 mod transactions;
 mod versions;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{CallError, Client, Endpoints, Maintenance, Pair, SchedulerClient};
@@ -90,10 +90,12 @@ impl Ctl {
     /// # Errors
     /// No scheduler answers at these addresses, or the certificates are of no use.
     pub async fn connect(endpoints: Vec<String>, security: &security::Settings) -> Result<Self> {
-        Self::connect_with_timeout(endpoints, security, STEP_TIMEOUT).await
+        let ctl = Self::open(endpoints, security, None).await?;
+        ctl.client.wait_for_transfers();
+        Ok(ctl)
     }
 
-    /// Like [`Ctl::connect`], with `timeout` for each later request to a region, retries included.
+    /// Like [`Ctl::connect`], with `timeout` as a strict limit for connecting and for each later call.
     ///
     /// # Errors
     /// Those of [`Ctl::connect`].
@@ -102,10 +104,17 @@ impl Ctl {
         security: &security::Settings,
         timeout: Duration,
     ) -> Result<Self> {
+        Self::open(endpoints, security, Some(timeout)).await
+    }
+
+    async fn open(endpoints: Vec<String>, security: &security::Settings, timeout: Option<Duration>) -> Result<Self> {
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let security = Security::open(security, &log)?;
         let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding().without_empty_minority();
-        let scheduler = SchedulerClient::connect(endpoints, log).await?;
+        let began = Instant::now();
+        let scheduler = SchedulerClient::connect(endpoints.with_timeout(timeout.unwrap_or(Duration::MAX)), log).await?;
+        // A call needs several round trips, and connecting has measured one.
+        let timeout = timeout.unwrap_or(STEP_TIMEOUT + 4 * began.elapsed());
         let client = Client::with_scheduler(scheduler.clone(), security.clone(), timeout);
         Ok(Self { scheduler, security, client, opened_keyspace: None })
     }

@@ -1,10 +1,15 @@
 //! The deadline of a call, and the backoff between its attempts.
 //!
-//! Each [`Reason`] for a retry has its own delay, which doubles up to a limit. The deadline is checked between
-//! attempts, and the error lists the time spent on each reason.
+//! Each [`Reason`] for a retry has its own delay, which doubles up to a limit. Every wait of a call ends at
+//! its deadline, and the error lists the time spent on each reason.
 
 use std::fmt::Write as _;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use futures_util::future::{Either, select};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -66,8 +71,24 @@ struct Spent {
 /// Concurrent requests of a call each use a clone. The call then continues with the one that has waited longest.
 #[derive(Clone, Debug)]
 pub struct Budget {
+    began: Duration,
+    timeout: Duration,
     ends: Duration,
+    /// When a request of a bulk call last completed, in microseconds. The timeout restarts then, for all clones.
+    progress: Option<Arc<AtomicU64>>,
+    /// The time before the deadline that is kept for a later step.
+    pub(crate) reserve: Duration,
+    /// The cause of the last retry.
+    last: String,
+    /// The attempts that were abandoned for another leader.
+    pub(crate) abandoned: u32,
+    /// The request works through a whole region, and may take up to [`LONGEST_CALL`].
+    pub(crate) is_long_running: bool,
     spent: [Spent; REASONS.len()],
+    /// The request must not be repeated, so no attempt is abandoned.
+    pub(crate) is_sent_once: bool,
+    /// A request to a leader has begun.
+    pub(crate) has_sent: bool,
     /// This is not the first attempt.
     pub(crate) is_retry: bool,
     /// An earlier attempt may have been applied.
@@ -80,24 +101,129 @@ pub struct Budget {
 
 /// The most redirects that a call follows without a delay. Two stores may each name the other as the leader.
 const HURRIES: u32 = 3;
+/// No deadline is extended beyond this.
+const LONGEST_CALL: Duration = Duration::from_secs(600);
+/// No retry begins this close to the deadline: a write that is cut off would turn a known outcome into an unknown one.
+const LAST_ATTEMPT: Duration = Duration::from_millis(250);
+
+/// The result of `work`, or `None` once `time` has passed.
+pub(crate) async fn before<F: Future>(cluster: &impl Cluster, time: Duration, work: Pin<&mut F>) -> Option<F::Output> {
+    match select(work, pin!(cluster.timer(time))).await {
+        Either::Left((result, _)) => Some(result),
+        Either::Right(_) => None,
+    }
+}
 
 impl Budget {
     /// Creates a budget whose deadline is `time` from now.
     pub fn new(cluster: &impl Cluster, time: Duration) -> Self {
-        let (spent, is_retry, is_in_doubt, needs_leader, hurried) = Default::default();
-        Self { ends: cluster.now() + time, spent, is_retry, is_in_doubt, needs_leader, hurried }
+        let began = cluster.now();
+        Self {
+            began,
+            timeout: time,
+            ends: began.saturating_add(time),
+            progress: None,
+            reserve: Duration::ZERO,
+            last: String::new(),
+            abandoned: 0,
+            is_long_running: false,
+            spent: Default::default(),
+            is_sent_once: false,
+            has_sent: false,
+            is_retry: false,
+            is_in_doubt: false,
+            needs_leader: false,
+            hurried: 0,
+        }
+    }
+
+    /// A budget with the same deadline, whose backoff starts over.
+    pub(crate) fn rest(&self, cluster: &impl Cluster) -> Self {
+        Self::new(cluster, self.left(cluster.now()))
+    }
+
+    fn deadline(&self) -> Duration {
+        let progress = self.progress.as_ref().map_or(0, |micros| micros.load(Ordering::Relaxed));
+        self.ends.max(Duration::from_micros(progress).saturating_add(self.timeout)).saturating_sub(self.reserve)
+    }
+
+    pub(crate) fn left(&self, now: Duration) -> Duration {
+        self.deadline().saturating_sub(now)
+    }
+
+    /// Whether a wait was long enough to blame the member that did not respond.
+    pub(crate) fn is_most_of_it(&self, waited: Duration) -> bool {
+        waited >= self.timeout / 2
+    }
+
+    /// Restarts the timeout, unless the call is too old for that.
+    pub(crate) fn extend(&mut self, now: Duration) -> bool {
+        self.ends = self.ends.max(now.saturating_add(self.timeout).min(self.began + LONGEST_CALL));
+        !self.left(now).is_zero()
+    }
+
+    /// Makes this a bulk call. False if it is one already: repeating a bulk step is not progress.
+    pub(crate) fn begin_bulk(&mut self) -> bool {
+        self.progress.is_none() && self.progress.replace(Arc::default()).is_none()
+    }
+
+    /// Restarts the timeout of a bulk call.
+    pub(crate) fn on_progress(&self, cluster: &impl Cluster) {
+        if let Some(progress) = &self.progress {
+            progress.fetch_max(cluster.now().as_micros() as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// The result of `work`, or `None` at the deadline.
+    pub(crate) async fn limit<F: Future>(&self, cluster: &impl Cluster, mut work: Pin<&mut F>) -> Option<F::Output> {
+        loop {
+            let (deadline, now) = (self.deadline(), cluster.now());
+            if now >= deadline {
+                return None;
+            }
+            let result = before(cluster, deadline - now, work.as_mut()).await;
+            if result.is_some() || self.deadline() == deadline {
+                return result;
+            }
+        }
+    }
+
+    /// Waits for a `request` to the scheduler.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] at the deadline.
+    pub async fn at_scheduler<F: Future>(&self, cluster: &impl Cluster, request: F) -> Result<F::Output> {
+        self.limit(cluster, pin!(request)).await.ok_or_else(|| self.cut_off("the scheduler did not respond in time"))
+    }
+
+    /// Waits for `work` until the deadline, and then lets it finish in the background.
+    pub(crate) async fn clean_up(&self, cluster: &impl Cluster, mut work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        if self.limit(cluster, Pin::new(&mut work)).await.is_none() {
+            cluster.spawn(work);
+        }
+    }
+
+    /// The error for a wait that the deadline has ended.
+    pub(crate) fn cut_off(&self, wait: &str) -> Error {
+        let last = if self.last.is_empty() { wait.to_owned() } else { format!("{}; then {wait}", self.last) };
+        Error::TimedOut { spent: self.account(), last }
+    }
+
+    /// The error to report for a write: [`Error::Undetermined`] if one of its attempts may have been applied.
+    pub fn write_error(&self, error: Error) -> Error {
+        if self.is_in_doubt { error.into_undetermined() } else { error }
     }
 
     /// Backs off before the next attempt. `last` describes the failure of the previous one.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] at once, if the delay would end after the deadline.
+    /// [`Error::TimedOut`] at once, if the delay would leave no time for that attempt.
     pub async fn wait(&mut self, cluster: &impl Cluster, reason: Reason, last: &str) -> Result<()> {
         self.is_retry = true;
         let (first, longest) = reason.delays();
         let whole = (first << self.spent[reason as usize].times.min(16)).min(longest) * 1_000;
         let delay = Duration::from_micros(whole / 2 + cluster.random() % (whole / 2 + 1));
-        self.check_at(cluster.now() + delay, last)?;
+        self.check_at(cluster.now() + delay + LAST_ATTEMPT.min(self.timeout / 20), last)?;
         let spent = &mut self.spent[reason as usize];
         *spent = Spent { times: spent.times + 1, time: spent.time + delay };
         cluster.sleep(delay).await;
@@ -108,12 +234,13 @@ impl Budget {
     ///
     /// # Errors
     /// [`Error::TimedOut`] if it has passed.
-    pub(crate) fn check(&self, cluster: &impl Cluster, last: &str) -> Result<()> {
+    pub(crate) fn check(&mut self, cluster: &impl Cluster, last: &str) -> Result<()> {
         self.check_at(cluster.now(), last)
     }
 
-    fn check_at(&self, time: Duration, last: &str) -> Result<()> {
-        match time > self.ends {
+    fn check_at(&mut self, time: Duration, last: &str) -> Result<()> {
+        last.clone_into(&mut self.last);
+        match time > self.deadline() {
             true => Err(Error::TimedOut { spent: self.account(), last: last.to_owned() }),
             false => Ok(()),
         }
@@ -129,8 +256,11 @@ impl Budget {
     pub(crate) fn join(&mut self, parts: Vec<Budget>) {
         let waited = |budget: &Budget| budget.spent.iter().map(|spent| spent.time).sum::<Duration>();
         let needs_leader = parts.iter().any(|part| part.needs_leader);
+        let is_in_doubt = parts.iter().any(|part| part.is_in_doubt);
+        let has_sent = parts.iter().any(|part| part.has_sent);
+        let ends = parts.iter().map(|part| part.ends).fold(self.ends, Duration::max);
         if let Some(longest) = parts.into_iter().max_by_key(|part| (waited(part), part.hurried)) {
-            *self = Self { needs_leader, ..longest };
+            *self = Self { needs_leader, is_in_doubt, has_sent, ends, ..longest };
         }
     }
 

@@ -33,7 +33,7 @@ impl Unreachable {
 /// [`is_retryable`](Self::is_retryable) tells whether to run the transaction again.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The call's timeout has passed. A transaction is not committed, but a raw write may have been applied.
+    /// The call's timeout has passed. A transaction is not committed, but part of a raw batch or range may be written.
     #[error("deadline exceeded; backoff: {spent}; last response: {last}")]
     TimedOut {
         /// The number of retries and the time spent, for each cause.
@@ -74,8 +74,7 @@ pub enum Error {
         /// The existing key.
         key: Bytes,
     },
-    /// The transaction was rolled back: its locks expired, it held up garbage collection, or a store stopped during its
-    /// prewrite.
+    /// The transaction was rolled back: its locks expired, or it held up garbage collection.
     #[error("transaction {txn} was rolled back: {reason}")]
     RolledBack {
         /// The start timestamp of the transaction.
@@ -93,9 +92,17 @@ impl Error {
         matches!(self, Self::TimedOut { .. } | Self::Conflict { .. } | Self::Deadlock { .. } | Self::RolledBack { .. })
     }
 
+    /// The same error for a request that may have been applied.
+    pub(crate) fn into_undetermined(self) -> Self {
+        match self {
+            Self::Undetermined(_) => self,
+            error => Self::Undetermined(error.to_string()),
+        }
+    }
+
     /// The result that the `error` text of a response stands for.
     pub(crate) fn refused(text: String) -> Result<()> {
-        // The protocol's only other field is the region error, after which official clients would repeat the write.
+        // Stores send `UndeterminedResult`, except those of earlier releases, and any store after a panic.
         const IN_DOUBT: [&str; 3] = ["result undetermined", "whether the command took effect", " panicked: "];
         match text {
             text if text.is_empty() => Ok(()),

@@ -48,6 +48,7 @@ mod prefix;
 mod raw;
 pub mod regions;
 mod replica;
+mod response;
 mod scan;
 mod sender;
 pub mod txn;
@@ -145,6 +146,17 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Completes after `time` has passed.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
+
+    /// Like [`sleep`](Self::sleep), for a timeout that runs beside a request and is usually dropped. The default never
+    /// completes, so the implementation must then end each request by itself.
+    fn timer(&self, _time: Duration) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// Whether a request to this store may outlast its deadline, because a slow link explains the time it has `waited`.
+    fn is_transferring(&self, _store: u64, _waited: Duration) -> bool {
+        false
+    }
 
     /// Runs `work` in the background.
     fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>);

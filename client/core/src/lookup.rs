@@ -87,7 +87,12 @@ impl<C: Cluster> Sender<C> {
             }
             let from = further.take().unwrap_or_else(|| Bytes::copy_from_slice(search.from));
             let is_short = |reached: &Bytes| search.towards.is_some_and(|end| end.is_empty() || reached < end);
-            let last = match self.load(from.clone(), search.count).await {
+            let (cluster, began) = (&**self.cluster(), self.cluster().now());
+            let loaded = budget.at_scheduler(cluster, Box::pin(self.load(from.clone(), search.count))).await;
+            if loaded.is_err() && budget.is_most_of_it(cluster.now() - began) {
+                self.regions().scheduler_answers(false, cluster.now());
+            }
+            let last = match loaded? {
                 Ok(_) if known(self.regions(), self.cluster().now()).is_some() => continue,
                 Ok(reached) if reached > from && is_short(&reached) => {
                     further = Some(reached);
@@ -97,7 +102,7 @@ impl<C: Cluster> Sender<C> {
                 Err(denied) if denied.is_final => return Err(Error::Refused(denied.reason)),
                 Err(unreachable) => unreachable.reason,
             };
-            budget.wait(&**self.cluster(), Reason::Scheduler, &last).await?;
+            budget.wait(cluster, Reason::Scheduler, &last).await?;
         }
     }
 

@@ -14,7 +14,7 @@ use crate::layout::Layout;
 use crate::regions::Region;
 use crate::scan::{Page, Range, Source, next_part, pairs};
 use crate::sender::{Item, Sender};
-use crate::{Cluster, Pair};
+use crate::{Call, Cluster, Pair};
 
 /// The result of [`RawClient::compare_and_swap`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +62,20 @@ impl<C: Cluster> RawClient<C> {
         &self.sender
     }
 
+    async fn write<R: Call>(&self, key: &Bytes, request: &R) -> Result<R::Answer> {
+        let mut budget = self.sender.budget();
+        self.sender.ask_key(key, request, &mut budget).await.map_err(|error| budget.write_error(error))
+    }
+
+    pub(crate) async fn write_all<T: Item, R: Call>(
+        &self,
+        items: Vec<T>,
+        request: impl Fn(&[T]) -> R + Sync,
+    ) -> Result<Vec<(Vec<T>, R::Answer)>> {
+        let mut budget = self.sender.budget();
+        self.sender.ask_all(items, request, &mut budget).await.map_err(|error| budget.write_error(error))
+    }
+
     /// Reads the latest value of a key; `None` if it has none.
     ///
     /// # Errors
@@ -77,7 +91,7 @@ impl<C: Cluster> RawClient<C> {
     /// Writes a value that never expires.
     ///
     /// # Errors
-    /// [`Error::Refused`], [`Error::TimedOut`] or [`Error::Undetermined`], as for all raw writes. After the last two,
+    /// [`Error::Refused`], [`Error::TimedOut`] or [`Error::Undetermined`], as for all raw writes. After the last one,
     /// the write may have been applied. That also holds after a rejection, if an earlier attempt got no response.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         self.put_with_ttl(key, value, 0).await
@@ -87,14 +101,14 @@ impl<C: Cluster> RawClient<C> {
     pub async fn put_with_ttl(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: u64) -> Result<()> {
         let key = key.into();
         let request = RawPutRequest { key: key.clone(), value: value.into(), ttl, ..Default::default() };
-        Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
+        Error::refused(self.write(&key, &request).await?.error)
     }
 
     /// Deletes a key. It succeeds also if the key does not exist.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         let request = RawDeleteRequest { key: key.clone(), ..Default::default() };
-        Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
+        Error::refused(self.write(&key, &request).await?.error)
     }
 
     /// Reads several keys, and returns the pairs that exist, in key order.
@@ -119,7 +133,7 @@ impl<C: Cluster> RawClient<C> {
         };
         // The last value of a key wins. Sent in separate requests, either could.
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        let answers = self.sender.ask_all(pairs.into_iter().collect(), request, &mut self.sender.budget()).await?;
+        let answers = self.write_all(pairs.into_iter().collect(), request).await?;
         answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
     }
 
@@ -127,7 +141,7 @@ impl<C: Cluster> RawClient<C> {
     pub async fn batch_delete(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<()> {
         let request = |keys: &[Bytes]| RawBatchDeleteRequest { keys: keys.to_vec(), ..Default::default() };
         let keys = keys.into_iter().map(Into::into).collect();
-        let answers = self.sender.ask_all(keys, request, &mut self.sender.budget()).await?;
+        let answers = self.write_all(keys, request).await?;
         answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
     }
 
@@ -136,10 +150,12 @@ impl<C: Cluster> RawClient<C> {
     pub async fn delete_range(&self, range: impl RangeBounds<Bytes>) -> Result<()> {
         let (mut rest, mut budget) = (Range::of(&range), self.sender.budget());
         while let Some(range) = rest.clone() {
-            let (region, part) = next_part(&self.sender, self.sender.raw_layout(), &range, false, &mut budget).await?;
+            let next = next_part(&self.sender, self.sender.raw_layout(), &range, false, &mut budget).await;
+            let (region, part) = next.map_err(|error| budget.write_error(error))?;
             let (start_key, end_key, end) = (part.start, part.end, range.end);
             let request = RawDeleteRangeRequest { start_key, end_key: end_key.clone(), ..Default::default() };
-            let Some(answer) = self.sender.attempt(&region, request, &mut budget).await? else { continue };
+            let answer = self.sender.attempt(&region, request, &mut budget).await;
+            let Some(answer) = answer.map_err(|error| budget.write_error(error))? else { continue };
             Error::refused(answer.error)?;
             budget = self.sender.budget();
             rest = (!end_key.is_empty()).then_some(Range { start: end_key, end }).and_then(Range::checked);
@@ -162,6 +178,7 @@ impl<C: Cluster> RawClient<C> {
         value: impl Into<Bytes>,
     ) -> Result<Swapped> {
         let (key, mut budget) = (key.into(), self.sender.budget());
+        budget.is_sent_once = true;
         let request = RawCasRequest {
             key: key.clone(),
             value: value.into(),

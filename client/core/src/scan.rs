@@ -117,8 +117,12 @@ pub(crate) fn pairs<C: Cluster, S: Source<C>>(
         let source = source.clone();
         async move {
             let Some(range) = rest else { return Ok(None) };
+            let (cluster, budget) = (source.sender().cluster(), source.sender().budget());
+            let began = cluster.now();
             let (pairs, rest) = page(&source, range, reverse, limit).await?;
-            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), (rest, LONGEST_PAGE.min(4 * limit)))))
+            // On a slow link, a longer page would not arrive within the timeout.
+            let growth = if budget.is_most_of_it(4 * (cluster.now() - began)) { 1 } else { 4 };
+            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), (rest, LONGEST_PAGE.min(growth * limit)))))
         }
     });
     pages.try_flatten()

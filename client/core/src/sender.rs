@@ -11,6 +11,7 @@
 //!
 //! With a keyspace, each attempt adds the prefix to the request's keys and removes it from the response's.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use proto::errorpb;
 use proto::kvrpcpb::{ApiVersion, Context};
 use proto::metapb::Peer;
 
-use crate::budget::{Budget, Reason};
+use crate::budget::{Budget, Reason, before};
 use crate::call::{Answer, Call};
 use crate::error::{Error, Result, Unreachable};
 use crate::layout::Layout;
@@ -30,6 +31,8 @@ use crate::{Cluster, Replica};
 /// The bytes of keys and values of one request, and how many.
 pub(crate) const REQUEST_BYTES: usize = 512 << 10;
 const REQUEST_ITEMS: usize = 4096;
+/// The longest wait for a replica read, before the leader is asked.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The region error and the response of one request, if the store answered.
 type Sent<T> = Result<(Option<errorpb::Error>, T), Unreachable>;
@@ -41,6 +44,11 @@ pub(crate) trait Item: Clone + Send + Sync {
 
     /// Its bytes in a request, about.
     fn size(&self) -> usize;
+}
+
+/// Whether the items would fill several requests even in one region. The timeout of such a call applies to each.
+pub(crate) fn is_bulk(items: &[impl Item]) -> bool {
+    items.len() > REQUEST_ITEMS || items.iter().map(Item::size).sum::<usize>() > REQUEST_BYTES
 }
 
 impl Item for Bytes {
@@ -140,7 +148,7 @@ impl<C: Cluster> Sender<C> {
     /// [`Error::TimedOut`].
     pub async fn timestamp(&self, budget: &mut Budget) -> Result<u64> {
         loop {
-            match self.cluster.timestamp().await {
+            match budget.at_scheduler(&*self.cluster, self.cluster.timestamp()).await? {
                 Ok(ts) => return Ok(ts),
                 Err(error) => budget.wait(&*self.cluster, Reason::Scheduler, &error.reason).await?,
             }
@@ -156,7 +164,8 @@ impl<C: Cluster> Sender<C> {
     /// in the [encoding of region boundaries](Layout::place).
     ///
     /// # Errors
-    /// [`Error::TimedOut`], or [`Error::Refused`] or [`Error::Undetermined`] for a failure that must not be retried.
+    /// [`Error::TimedOut`], or [`Error::Refused`] for a failure that must not be retried. For a write, pass
+    /// them through [`Budget::write_error`].
     pub async fn ask<R: Call>(&self, key: &[u8], call: &R, budget: &mut Budget) -> Result<R::Answer> {
         loop {
             let region = self.region_of(key, budget).await?;
@@ -185,13 +194,15 @@ impl<C: Cluster> Sender<C> {
         if std::mem::take(&mut context.replica_read)
             && !budget.needs_leader
             && let Some(replica) = self.replica.choose(region, &*self.cluster)
+            && let timeout = REPLICA_TIMEOUT.min(self.patience / 3)
+            && budget.left(self.cluster.now()) > timeout
         {
-            let answer = self.attempt_at(replica, region, (call, context)).await;
+            let answer = self.attempt_at(replica, region, (call, context), timeout).await;
             budget.needs_leader = answer.is_none();
             return Ok(answer);
         }
         call.set_context(region.context(peer, context));
-        let sent = self.send(peer.store_id, call).await;
+        let sent = self.response(region, peer.store_id, pin!(self.send(peer.store_id, call)), budget).await?;
         self.conclude(region, peer, sent.map(|mut answer| (answer.take_region_error(), answer)), budget).await
     }
 
@@ -251,7 +262,8 @@ impl<C: Cluster> Sender<C> {
         budget: &mut Budget,
     ) -> Result<Option<T>> {
         let Some((peer, context)) = self.target(region, Context::default(), budget).await? else { return Ok(None) };
-        let sent = send(peer.store_id, region.context(peer, context)).await;
+        let request = pin!(send(peer.store_id, region.context(peer, context)));
+        let sent = self.response(region, peer.store_id, request, budget).await?;
         self.conclude(region, peer, sent, budget).await
     }
 
@@ -315,6 +327,11 @@ impl<C: Cluster> Sender<C> {
                     Advice::AtOnce if budget.may_hurry() => return Ok(None),
                     Advice::AtOnce => (Reason::Moved, last),
                     Advice::Wait(reason) => (reason, last),
+                    // The same as a lost response.
+                    Advice::GiveUp(Error::Undetermined(_)) => {
+                        budget.is_in_doubt = true;
+                        (Reason::Election, last)
+                    }
                     Advice::GiveUp(error) => return Err(error),
                 }
             }
@@ -335,10 +352,12 @@ impl<C: Cluster> Sender<C> {
         replica: Peer,
         region: &Arc<Region>,
         (mut call, mut context): (R, Context),
+        timeout: Duration,
     ) -> Option<R::Answer> {
         self.replica.allow(&mut context);
         call.set_context(region.context(replica, context));
-        let Ok(mut answer) = self.send(replica.store_id, call).await else {
+        let Some(Ok(mut answer)) = before(&*self.cluster, timeout, pin!(self.send(replica.store_id, call))).await
+        else {
             self.regions.store_failed(region, replica.store_id, self.cluster.now());
             return None;
         };
@@ -357,21 +376,27 @@ impl<C: Cluster> Sender<C> {
     ) -> Result<Vec<(Vec<T>, R::Answer)>> {
         let mut answers = Vec::new();
         items.sort_by(|one, other| one.key().cmp(other.key()));
+        let is_bulk = is_bulk(&items) && budget.begin_bulk();
         while !items.is_empty() {
             let parts = self.divide(std::mem::take(&mut items), R::layout(self.keyspace), budget).await?;
             let tries = parts.into_iter().map(|(region, part)| {
                 let (mut budget, call) = (budget.clone(), &call);
-                async move { (self.attempt(&region, call(&part), &mut budget).await, part, budget) }
+                async move {
+                    let answer = self.attempt(&region, call(&part), &mut budget).await;
+                    if is_bulk && matches!(answer, Ok(Some(_))) {
+                        budget.on_progress(&*self.cluster);
+                    }
+                    ((answer, part), budget)
+                }
             });
-            let mut spent = Vec::new();
-            for (answer, part, budget) in join_all(tries).await {
+            let (results, spent): (Vec<_>, _) = join_all(tries).await.into_iter().unzip();
+            budget.join(spent);
+            for (answer, part) in results {
                 match answer? {
                     Some(answer) => answers.push((part, answer)),
                     None => items.extend(part),
                 }
-                spent.push(budget);
             }
-            budget.join(spent);
         }
         Ok(answers)
     }

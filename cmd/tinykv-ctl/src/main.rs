@@ -44,9 +44,9 @@ struct Flags {
     #[arg(long, global = true, value_name = "TIME", num_args = 0..=1, default_missing_value = "2")]
     #[arg(require_equals = true, value_parser = durations::interval)]
     watch: Option<u64>,
-    /// How long to retry a read, a write or a split, for example while its region has no leader.
-    #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = durations::timeout)]
-    timeout: u64,
+    /// The limit for connecting, and for each call with its retries [default: 5s, and longer on a slow link].
+    #[arg(long, global = true, value_name = "TIME", value_parser = durations::timeout)]
+    timeout: Option<u64>,
     #[command(flatten)]
     certificates: CertificateFlags,
     #[command(subcommand)]
@@ -184,7 +184,7 @@ async fn run(flags: Flags) -> ExitCode {
         target: Target::new(&flags.scheduler, [ca_path, cert_path, key_path]),
         keyspace: flags.keyspace,
         note: None,
-        timeout: Duration::from_secs(flags.timeout),
+        timeout: flags.timeout.map(Duration::from_secs),
         connected: None,
         has_failed: false,
     };
@@ -222,7 +222,7 @@ struct Cluster {
     keyspace: Option<String>,
     /// Set by a failure to connect: where the addresses and certificates came from.
     note: Option<String>,
-    timeout: Duration,
+    timeout: Option<Duration>,
     connected: Option<Ctl>,
     /// Set by a command whose output describes a failure, for the exit code.
     has_failed: bool,
@@ -233,7 +233,11 @@ impl Cluster {
         if self.connected.is_none() {
             let [ca_path, cert_path, key_path] = self.target.certificates.clone();
             let settings = SecuritySettings { ca_path, cert_path, key_path, ..Default::default() };
-            let ctl = Ctl::connect_with_timeout(self.target.schedulers.clone(), &settings, self.timeout).await;
+            let schedulers = self.target.schedulers.clone();
+            let ctl = match self.timeout {
+                Some(timeout) => Ctl::connect_with_timeout(schedulers, &settings, timeout).await,
+                None => Ctl::connect(schedulers, &settings).await,
+            };
             let ctl = ctl.inspect_err(|_| self.note = self.target.note())?;
             if let Some(notice) = ctl.certificate_notice() {
                 eprintln!("tinykv-ctl: {notice}");

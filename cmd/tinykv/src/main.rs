@@ -172,7 +172,9 @@ async fn connect_to(target: &Target) -> Result<Client> {
     let log = slog::Logger::root(slog::Discard, slog::o!());
     let [ca_path, cert_path, key_path] = target.certificates.clone();
     let security = Security::open(&Settings { ca_path, cert_path, key_path, ..Default::default() }, &log)?;
-    Ok(Client::connect(Endpoints::new(target.schedulers.clone(), security), log).await?)
+    let client = Client::connect(Endpoints::new(target.schedulers.clone(), security), log).await?;
+    client.wait_for_transfers();
+    Ok(client)
 }
 
 /// The flag overrides the variable, and an empty name means none. A variable that is not UTF-8 still names a keyspace,

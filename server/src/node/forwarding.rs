@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
+use client::link::Keepalive;
 use futures_util::StreamExt;
 use http_body_util::{BodyStream, StreamBody};
 use security::Security;
@@ -28,8 +28,8 @@ use crate::transport::store_endpoint;
 /// Unread response bytes of one request, and of all requests for one target. A client that stops reading blocks only itself.
 const STREAM_WINDOW: u32 = 512 << 10;
 const CONNECTION_WINDOW: u32 = 64 << 20;
-/// A target that responds to no ping for this long has failed. The client cannot notice that itself.
-const SILENCE: Duration = Duration::from_secs(2);
+/// The client cannot notice by itself that the target has failed.
+const KEEPALIVE: Keepalive = Keepalive::from_secs(1, 2);
 
 /// See the module.
 pub(super) struct Forwarder {
@@ -87,11 +87,8 @@ impl Forwarder {
             None => {
                 let endpoint = store_endpoint(&self.security, target)?
                     .initial_stream_window_size(STREAM_WINDOW)
-                    .initial_connection_window_size(CONNECTION_WINDOW)
-                    .http2_keep_alive_interval(SILENCE / 2)
-                    .keep_alive_timeout(SILENCE)
-                    .keep_alive_while_idle(false);
-                let channel = proto::client::connect(endpoint).await?;
+                    .initial_connection_window_size(CONNECTION_WINDOW);
+                let channel = KEEPALIVE.connect(endpoint).await?;
                 self.channels().entry(target.to_owned()).or_insert(channel).clone()
             }
         };

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use client::link::Keepalive;
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::{Logger, debug, error, info, warn};
@@ -18,7 +19,6 @@ use super::{Addresses, Lookup, Unreachable};
 use crate::identity::Identity;
 use crate::metrics::Metrics;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 /// A store that does not want this one is asked again, as its address may be given back; but not often.
@@ -27,8 +27,7 @@ const LONGEST_AFTER_REFUSALS: Duration = Duration::from_secs(30);
 const UNUSED: Duration = Duration::from_secs(30);
 /// HTTP/2 windows: several full frames may be on their way.
 const WINDOW: u32 = 8 << 20;
-/// A peer that answers no ping is gone, even if its machine says nothing.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const KEEPALIVE: Keepalive = Keepalive::from_secs(5, 5);
 
 /// A client of another store that says on each stream who it is.
 pub(crate) type StoreClient = TikvClient<InterceptedService<Channel, Identity>>;
@@ -67,7 +66,7 @@ pub(crate) async fn channel(
 ) -> Result<InterceptedService<Channel, Identity>, String> {
     let Dialer { identity, security } = dialer.into();
     let endpoint = store_endpoint(&security, address).map_err(|e| format!("address `{address}`: {e}"))?;
-    let channel = proto::client::connect(endpoint).await.map_err(|e| {
+    let channel = KEEPALIVE.connect(endpoint).await.map_err(|e| {
         let cause = std::error::Error::source(&e).map_or_else(|| e.to_string(), ToString::to_string);
         format!("{address}: {cause}")
     })?;
@@ -79,15 +78,7 @@ pub(crate) async fn channel(
 /// # Errors
 /// The address is malformed.
 pub(crate) fn store_endpoint(security: &Security, address: &str) -> Result<Endpoint, tonic::transport::Error> {
-    Ok(security
-        .endpoint(address)?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true))
+    Ok(security.endpoint(address)?.initial_stream_window_size(WINDOW).initial_connection_window_size(WINDOW))
 }
 
 /// The task of one store.

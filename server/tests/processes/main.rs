@@ -98,6 +98,7 @@ mod released;
 mod scheduler_state;
 mod schedulers;
 mod silent_connections;
+mod slow_links;
 mod slow_requests;
 mod snapshots;
 mod splits;

@@ -1,5 +1,7 @@
 //! Network partitions. Each member listens behind a [`Proxy`], which stops the traffic of chosen processes.
 
+use std::time::Duration;
+
 use crate::proxy::Proxy;
 use crate::{Cluster, Member, Options};
 
@@ -44,6 +46,11 @@ impl Cluster {
     pub fn cut_clients_from_store(&self, number: usize, is_cut: bool) {
         let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
         proxy.cut(Vec::from_iter(is_cut.then(std::process::id)).as_slice());
+    }
+
+    /// New connections to store `number` get this rate and delay, in each direction.
+    pub fn slow_down_store(&self, number: usize, bytes_per_second: u32, delay: Duration) {
+        self.stores[number].proxy.as_ref().expect("a cluster with proxies").0.slow_down(bytes_per_second, delay);
     }
 
     /// From now on exactly these stores cannot reach store `number`.

@@ -5,10 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::ports;
@@ -24,6 +26,8 @@ pub struct Proxy {
 #[derive(Default)]
 struct Cut {
     pids: Vec<u32>,
+    /// The bytes per second and the delay of new connections, in each direction.
+    slowness: Option<(u32, Duration)>,
     /// When their connections were last listed, and the source ports of those. Listing is so slow that doing it for each
     /// connection would stall the links that are not cut.
     sources: Mutex<Option<(Instant, BTreeSet<u16>)>>,
@@ -58,6 +62,11 @@ impl Proxy {
         &self.addr
     }
 
+    /// Slows down the connections that are opened until the next [`cut`](Self::cut).
+    pub fn slow_down(&self, bytes_per_second: u32, delay: Duration) {
+        self.cut.send_replace(Arc::new(Cut { slowness: Some((bytes_per_second, delay)), ..Cut::default() }));
+    }
+
     /// From now on drops the traffic of exactly these processes.
     pub fn cut(&self, pids: &[u32]) {
         self.cut.send_replace(Arc::new(Cut { pids: pids.to_vec(), ..Cut::default() }));
@@ -77,13 +86,20 @@ async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver
         let mut server = TcpStream::connect(target).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
-        let mut copy = std::pin::pin!(tokio::io::copy_bidirectional(&mut client, &mut server));
+        let slowness = cut.borrow().slowness;
+        let mut copy = std::pin::pin!(async {
+            let Some(slowness) = slowness else {
+                return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
+            };
+            let (near, far) = (client.split(), server.split());
+            tokio::try_join!(copy_slowly(near.0, far.1, slowness), copy_slowly(far.0, near.1, slowness)).map(drop)
+        });
         // Nothing is copied while a change is examined, so a cut takes effect at once.
         loop {
             tokio::select! {
                 biased;
                 Ok(()) = cut.changed() => if is_cut(&mut cut, ends).await { break },
-                copied = &mut copy => return copied.map(drop),
+                copied = &mut copy => return copied,
             }
         }
         // Both ends stay open, so that neither learns of the cut.
@@ -92,6 +108,31 @@ async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver
     }
     wait_for_end(&mut cut, ends).await;
     Ok(())
+}
+
+/// Buffers without a limit, so that the sender cannot tell how far its data has come.
+async fn copy_slowly(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    (rate, delay): (u32, Duration),
+) -> std::io::Result<()> {
+    let (queue, mut queued) = mpsc::unbounded_channel::<(Instant, Vec<u8>)>();
+    let receive = async move {
+        let (mut buffer, mut free_at) = ([0; 4096], Instant::now());
+        while let bytes @ 1.. = from.read(&mut buffer).await? {
+            free_at = free_at.max(Instant::now()) + Duration::from_secs(bytes as u64) / rate;
+            queue.send((free_at + delay, buffer[..bytes].to_vec())).map_err(std::io::Error::other)?;
+        }
+        std::io::Result::Ok(())
+    };
+    let send = async {
+        while let Some((due, data)) = queued.recv().await {
+            tokio::time::sleep_until(due.into()).await;
+            to.write_all(&data).await?;
+        }
+        to.shutdown().await
+    };
+    tokio::try_join!(receive, send).map(drop)
 }
 
 /// Waits for the end of the cut or of the proxy.

@@ -85,7 +85,7 @@ impl<C: Cluster> RawClient<C> {
             RawBatchPutRequest { pairs, ttls, ..Default::default() }
         };
         let last: BTreeMap<_, _> = entries.into_iter().map(|(key, value, ttl)| (key, (value, ttl))).collect();
-        let responses = self.sender().ask_all(Vec::from_iter(last), request, &mut self.sender().budget()).await?;
+        let responses = self.write_all(Vec::from_iter(last), request).await?;
         responses.into_iter().try_for_each(|(_, response)| Error::refused(response.error))
     }
 
@@ -136,7 +136,7 @@ impl<C: Cluster> RawClient<C> {
         mut value: Bytes,
         mut earlier_ttl: Option<u64>,
     ) -> Result<Option<(Bytes, u64)>> {
-        let budget = self.sender().budget();
+        let mut budget = self.sender().budget();
         loop {
             let Some(ttl) = self.ttl_of(key).await? else { return Ok(None) };
             if earlier_ttl == Some(ttl) {

@@ -175,7 +175,7 @@ impl<C: SafePoints> Maintenance<C> {
     async fn ask_scheduler<T, F: Future<Output = Result<T, Unreachable>>>(&self, ask: impl Fn() -> F) -> Result<T> {
         let mut budget = self.sender.budget();
         loop {
-            match ask().await {
+            match budget.at_scheduler(&**self.sender.cluster(), ask()).await? {
                 Ok(response) => return Ok(response),
                 Err(error) if error.is_final => return Err(Error::Refused(error.reason)),
                 Err(error) => budget.wait(&**self.sender.cluster(), Reason::Scheduler, &error.reason).await?,

@@ -17,7 +17,7 @@ pub enum Advice {
     AtOnce,
     /// Back off for this reason, and then retry.
     Wait(Reason),
-    /// Fail the call with this error.
+    /// Fail the call with this error. After [`Error::Undetermined`], an idempotent request may be sent again.
     GiveUp(Error),
 }
 
@@ -54,6 +54,8 @@ impl RegionCache {
             return Advice::GiveUp(Error::Refused(error.message));
         }
         if error.undetermined_result.is_some() {
+            // The store has usually been deposed.
+            region.try_another_than(store);
             return Advice::GiveUp(Error::Undetermined(error.message));
         }
         if error.server_is_busy.is_some() || error.disk_full.is_some() || error.flashback_in_progress.is_some() {

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use proto::kvrpcpb::Context;
 use proto::metapb::{self, Peer, RegionEpoch};
 
+use crate::response::LeaderCheck;
+
 /// What has gone wrong with a store. All regions that have a peer there share it.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
@@ -34,6 +36,7 @@ pub struct Region {
     /// The failures of each peer's store.
     failures: Vec<Arc<Failures>>,
     meta: metapb::Region,
+    pub(crate) leader_check: LeaderCheck,
 }
 
 impl Region {
@@ -49,6 +52,7 @@ impl Region {
         let region = Self {
             meta,
             failures,
+            leader_check: LeaderCheck::default(),
             leader: AtomicUsize::new(0),
             failures_then: AtomicU64::new(0),
             seen: AtomicU64::new(u64::MAX),

@@ -9,12 +9,14 @@
 //! Owned by the transaction. Invariant: every error but [`Error::Undetermined`] means that the transaction is not
 //! committed and never will be. Only then does the client roll its locks back.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, PrewriteRequest};
 
 use super::locks::Fate;
-use super::{LOCK_LIFE, Transaction, WithPrimary};
+use super::{Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
@@ -24,6 +26,8 @@ use crate::sender::{Item, REQUEST_BYTES};
 const MOST_PROMISED: (usize, usize) = (256, 4 << 10);
 /// A prewrite of more keys may outlast the locks' time to live, and needs heartbeats.
 const MANY_KEYS: usize = 2_000;
+/// The most time that an async commit keeps for learning its outcome after an interrupted prewrite.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// How a prewrite ended.
 enum Prewritten {
@@ -58,16 +62,17 @@ impl<C: Cluster> Transaction<C> {
         self.release_unconfirmed();
         let Some(primary) = self.primary() else { return Ok(self.start_ts()) };
         self.primary = Some(primary.clone());
-        let committed = self.run_phases(&primary).await;
+        let mut budget = self.sender().budget();
+        let committed = self.run_phases(&primary, &mut budget).await;
         if !self.has_lost_in_one_phase
             && committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_)))
         {
-            self.undo().await;
+            self.undo(&budget).await;
         }
         committed
     }
 
-    async fn run_phases(&mut self, primary: &Bytes) -> Result<u64> {
+    async fn run_phases(&mut self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {
         // Without a primary lock, a resolver would roll back a transaction that its client believes committed.
         if !self.buffer.contains(primary) {
             let key = primary.escape_ascii();
@@ -77,18 +82,22 @@ impl<C: Cluster> Transaction<C> {
         if mutations.len() > MANY_KEYS || mutations.iter().map(Item::size).sum::<usize>() > REQUEST_BYTES {
             self.stay_alive();
         }
-        let mut budget = self.sender().budget();
         let may_promise = self.may_promise();
         let min_commit_ts = match may_promise {
             // After every commit that was acknowledged before, even if the stores of these keys have not seen it.
-            true => self.sender().timestamp(&mut budget).await? + 1,
+            true => self.sender().timestamp(budget).await? + 1,
             // Any value lets readers push the commit timestamp, and pass the locks instead of waiting.
             false => self.start_ts().max(self.for_update_ts) + 1,
         };
-        let prewritten = match self.prewrite(mutations, min_commit_ts, may_promise, &mut budget).await {
+        if may_promise {
+            budget.reserve = SETTLE_TIME.min(budget.left(self.sender().cluster().now()) / 4);
+        }
+        let prewritten = self.prewrite(mutations, min_commit_ts, may_promise, budget).await;
+        budget.reserve = Duration::ZERO;
+        let prewritten = match prewritten {
             Ok(prewritten) => prewritten,
-            Err(error) if may_promise => self.settle_interrupted(error).await?,
-            Err(error) => Prewritten::Rejected(self.as_failure(error)),
+            Err(error) if may_promise && budget.has_sent => self.settle_interrupted(error, budget).await?,
+            Err(error) => Prewritten::Rejected(error),
         };
         match prewritten {
             Prewritten::Rejected(error) => Err(error),
@@ -102,7 +111,7 @@ impl<C: Cluster> Transaction<C> {
                 Ok(commit_ts)
             }
             Prewritten::Locked => {
-                let commit_ts = self.commit_primary(primary, &mut budget).await?;
+                let commit_ts = self.commit_primary(primary, budget).await?;
                 self.commit_rest(commit_ts, Some(primary));
                 Ok(commit_ts)
             }
@@ -182,21 +191,13 @@ impl<C: Cluster> Transaction<C> {
 
     /// An interrupted async commit is committed if all its prewrites arrive. This decides it as a resolver would: the
     /// check writes a rollback record for every key that is not locked yet.
-    async fn settle_interrupted(&self, error: Error) -> Result<Prewritten> {
-        let mut budget = Budget::new(&**self.sender().cluster(), LOCK_LIFE);
+    async fn settle_interrupted(&self, error: Error, call: &Budget) -> Result<Prewritten> {
+        let mut budget = call.rest(&**self.sender().cluster());
         let all = self.buffer.keys().cloned().collect();
         match self.sender().fate_by_keys(self.start_ts(), all, 0, &mut budget).await {
             Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::Promised(commit_ts)),
-            Ok(_) => Ok(Prewritten::Rejected(self.as_failure(error))),
-            Err(_) => Err(undetermined(error)),
-        }
-    }
-
-    /// The error of a transaction that is certain not to commit, even if one of its requests is in doubt.
-    fn as_failure(&self, error: Error) -> Error {
-        match error {
-            Error::Undetermined(reason) => Error::RolledBack { txn: self.start_ts(), reason },
-            error => error,
+            Ok(_) => Ok(Prewritten::Rejected(error)),
+            Err(_) => Err(error.into_undetermined()),
         }
     }
 
@@ -209,7 +210,7 @@ impl<C: Cluster> Transaction<C> {
                 keys: vec![primary.clone()],
                 ..Default::default()
             };
-            match self.sender().ask_key(primary, &request, budget).await.map_err(undetermined)?.error {
+            match self.sender().ask_key(primary, &request, budget).await.map_err(Error::into_undetermined)?.error {
                 None => return Ok(commit_ts),
                 Some(error) if error.commit_ts_expired.is_some() => {
                     budget.check(&**self.sender().cluster(), "readers keep pushing the commit timestamp")?;
@@ -237,20 +238,15 @@ impl<C: Cluster> Transaction<C> {
     }
 
     /// Removes the transaction's locks. A lock that cannot be reached expires.
-    async fn undo(&mut self) {
+    async fn undo(&mut self, call: &Budget) {
         self.sign_of_life = None;
-        let (sender, start_version) = (self.sender(), self.start_ts());
+        let (sender, start_version) = (self.sender().clone(), self.start_ts());
         let written: Vec<Bytes> = self.buffer.keys().cloned().collect();
-        let request =
-            |part: &[Bytes]| BatchRollbackRequest { start_version, keys: part.to_vec(), ..Default::default() };
-        let _left = sender.ask_all(written, request, &mut sender.budget()).await;
-    }
-}
-
-/// The error of a request that may have committed the transaction.
-fn undetermined(error: Error) -> Error {
-    match error {
-        Error::Undetermined(_) => error,
-        error => Error::Undetermined(error.to_string()),
+        let rollback = async move {
+            let request =
+                |part: &[Bytes]| BatchRollbackRequest { start_version, keys: part.to_vec(), ..Default::default() };
+            let _left = sender.ask_all(written, request, &mut sender.budget()).await;
+        };
+        call.clean_up(&**self.sender().cluster(), Box::pin(rollback)).await;
     }
 }

@@ -19,7 +19,7 @@ use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
 use crate::regions::Region;
-use crate::sender::Item;
+use crate::sender::{Item, is_bulk};
 
 impl Item for Mutation {
     fn key(&self) -> &Bytes {
@@ -39,28 +39,41 @@ impl<C: Cluster> TxnClient<C> {
     /// The call is not atomic: it commits one transaction for each region and 512 KiB, all concurrently.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], [`Error::Refused`]. Some keys may be written then, and the call can be repeated.
+    /// [`Error::TimedOut`], [`Error::Undetermined`], [`Error::Refused`]. Some keys may be written then, and the call
+    /// can be repeated.
     pub async fn load(&self, writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<()> {
         let mutation = |(key, value): (Bytes, Option<Bytes>)| {
             let op = if value.is_some() { Op::Put } else { Op::Del } as i32;
             Mutation { op, key, value: value.unwrap_or_default(), ..Default::default() }
         };
-        let mut left: Vec<Mutation> = BTreeMap::from_iter(writes).into_iter().map(mutation).collect();
+        let mutations: Vec<Mutation> = BTreeMap::from_iter(writes).into_iter().map(mutation).collect();
         let mut budget = self.sender.budget();
+        if is_bulk(&mutations) {
+            budget.begin_bulk();
+        }
+        self.load_within(mutations, &mut budget).await.map_err(|error| budget.write_error(error))
+    }
+
+    async fn load_within(&self, mut left: Vec<Mutation>, budget: &mut Budget) -> Result<()> {
         while !left.is_empty() {
-            let parts = self.sender.divide(std::mem::take(&mut left), self.sender.txn_layout(), &mut budget).await?;
+            let parts = self.sender.divide(std::mem::take(&mut left), self.sender.txn_layout(), budget).await?;
             let attempts = parts.into_iter().map(|(region, part)| {
                 let mut budget = budget.clone();
-                async move { (self.try_load(&region, &part, &mut budget).await, part, budget) }
+                async move {
+                    let is_committed = self.try_load(&region, &part, &mut budget).await;
+                    if matches!(is_committed, Ok(true)) {
+                        budget.on_progress(&**self.sender.cluster());
+                    }
+                    ((is_committed, part), budget)
+                }
             });
-            let mut spent = Vec::new();
-            for (is_committed, part, budget) in join_all(attempts).await {
+            let (results, spent): (Vec<_>, _) = join_all(attempts).await.into_iter().unzip();
+            budget.join(spent);
+            for (is_committed, part) in results {
                 if !is_committed? {
                     left.extend(part);
                 }
-                spent.push(budget);
             }
-            budget.join(spent);
         }
         Ok(())
     }
@@ -79,16 +92,14 @@ impl<C: Cluster> TxnClient<C> {
             try_one_pc: true,
             ..Default::default()
         };
-        let errors = match self.sender.attempt(region, request, budget).await {
-            Ok(Some(response)) if !response.errors.is_empty() => response.errors,
-            Ok(Some(response)) if response.one_pc_commit_ts > 0 => return Ok(true),
-            Ok(Some(_)) => match self.commit_loaded(start_ts, primary, part, budget).await {
-                Ok(None) => return Ok(true),
-                Ok(Some(error)) => vec![error],
-                Err(error) => return self.back_off(error, budget).await,
+        let errors = match self.sender.attempt(region, request, budget).await? {
+            Some(response) if !response.errors.is_empty() => response.errors,
+            Some(response) if response.one_pc_commit_ts > 0 => return Ok(true),
+            Some(_) => match self.commit_loaded(start_ts, primary, part, budget).await? {
+                None => return Ok(true),
+                Some(error) => vec![error],
             },
-            Ok(None) => return Ok(false),
-            Err(error) => return self.back_off(error, budget).await,
+            None => return Ok(false),
         };
         self.clear_way(start_ts, errors, budget).await
     }
@@ -150,7 +161,7 @@ impl<C: Cluster> TxnClient<C> {
     /// Returns `false` after a pause if another attempt may succeed, and otherwise the error.
     async fn back_off(&self, error: Error, budget: &mut Budget) -> Result<bool> {
         match error {
-            Error::Conflict { .. } | Error::RolledBack { .. } | Error::Undetermined(_) => {
+            Error::Conflict { .. } | Error::RolledBack { .. } => {
                 budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await.map(|()| false)
             }
             error => Err(error),

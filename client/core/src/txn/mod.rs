@@ -110,6 +110,7 @@ impl<C: Cluster> TxnClient<C> {
     ///
     /// # Errors
     /// The first error that is not retryable, or [`Error::TimedOut`] if the retries outlast the client's timeout.
+    /// Each call of the closure, and the commit, has a timeout of its own.
     /// Nothing is committed, unless the error is [`Error::Undetermined`].
     pub async fn transact<T>(
         &self,
@@ -123,7 +124,7 @@ impl<C: Cluster> TxnClient<C> {
             let (done, has_lost) = match work(&mut txn).await {
                 Ok(value) => (txn.try_commit().await.map(|_| value), txn.has_lost_in_one_phase),
                 Err(error) => {
-                    txn.rollback().await;
+                    budget.clean_up(&**self.sender.cluster(), Box::pin(txn.rollback())).await;
                     (Err(error), false)
                 }
             };

@@ -198,9 +198,11 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
             return Ok(None);
         }
         let is_full = answer.pairs.len() >= limit as usize;
-        let stopped_at = answer.pairs.last().filter(|_| is_full).map(|pair| pair.key.clone());
+        let mut stopped_at = answer.pairs.last().filter(|_| is_full).map(|pair| pair.key.clone());
         let mut pairs = Vec::with_capacity(answer.pairs.len());
+        let began = self.sender.cluster().now();
         for KvPair { key, value, error, .. } in answer.pairs {
+            let is_locked = error.is_some();
             let value = match error {
                 None => Some(value),
                 Some(error) => {
@@ -208,7 +210,15 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
                     self.get_within(&key, budget).await?
                 }
             };
+            // Many locks may take longer than one timeout, so the next page resolves the rest.
+            let is_late = is_locked && budget.is_most_of_it(self.sender.cluster().now() - began);
+            if is_late {
+                stopped_at = Some(key.clone());
+            }
             pairs.extend(value.map(|value| (key, value)));
+            if is_late {
+                break;
+            }
         }
         Ok(Some(Page { pairs, stopped_at }))
     }

@@ -12,6 +12,7 @@
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p client-core --test scenarios` writes all outputs anew: read the difference.
 
+mod deadlines;
 mod world;
 
 use std::error::Error;

@@ -143,7 +143,9 @@ impl<C: SafePoints> Attempt<'_, C> {
         let request = FlashbackToVersionRequest { context: None, version, start_key, end_key, start_ts, commit_ts };
         let (mut walk, mut unconfirmed) = (RegionWalk::new(sender, self.span.clone()), Vec::new());
         while let Some(region) = walk.next().await? {
+            walk.budget().is_long_running = true;
             let sent = sender.attempt_accepting(&region, request.clone(), is_ambiguous, walk.budget()).await?;
+            walk.budget().is_long_running = false;
             let Some((response, ambiguous)) = sent else { continue };
             Error::refused(response.error)?;
             if let Some(error) = ambiguous {

@@ -81,7 +81,7 @@ impl World {
         Self::new(self.client, &self.desk, &self.scheduler, &self.clock, self.random())
     }
 
-    /// The number of requests that got no response.
+    /// The number of requests that got no response, or an undetermined one.
     pub(crate) fn unanswered(&self) -> u64 {
         self.unanswered.load(Ordering::Relaxed)
     }
@@ -135,6 +135,15 @@ impl World {
         };
         let reply = self.post(store, Letter::for_work("RawRequest", region, serve));
         Box::pin(async move { *reply.await?.downcast::<Option<Incoming>>().ok()? })
+    }
+}
+
+/// Counts a request with an unknown outcome when it is dropped, as it is if the client stops waiting.
+struct Doubt<'a>(&'a AtomicU64);
+
+impl Drop for Doubt<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -230,10 +239,12 @@ impl Cluster for World {
             command: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
                 TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
             chore: PrepareFlashbackToVersion, FlashbackToVersion));
-        let Some(answer) = answer.await else {
-            self.unanswered.fetch_add(1, Ordering::Relaxed);
-            return Err(lost());
-        };
+        let doubt = Doubt(&self.unanswered);
+        let answer = answer.await.ok_or_else(lost)?;
+        let error = C::Answer::from_incoming(answer.clone()).and_then(|mut copy| copy.take_region_error());
+        if error.is_none_or(|error| error.undetermined_result.is_none()) {
+            std::mem::forget(doubt);
+        }
         Ok(C::Answer::from_incoming(answer).expect("invariant: a command has one kind of answer"))
     }
 
@@ -259,6 +270,10 @@ impl Cluster for World {
         self.desk.wish(Wish::Pause(time.as_micros() as u64, done));
         // The world does not forget anybody who waits.
         let _ = waits(waiting).await;
+    }
+
+    fn timer(&self, time: Duration) -> impl Future<Output = ()> + Send {
+        self.sleep(time)
     }
 
     fn spawn(&self, mut work: Pin<Box<dyn Future<Output = ()> + Send>>) {

@@ -1,0 +1,125 @@
+//! The wait for a store's response. It ends at the call's deadline, or as soon as another store leads the region.
+//!
+//! Owned by one attempt. Invariant: an attempt has no timeout of its own. While its store leads, a second attempt could
+//! only queue behind the same slow link or disk.
+
+use std::pin::{Pin, pin};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+
+use crate::Cluster;
+use crate::budget::{Budget, before};
+use crate::error::{Result, Unreachable};
+use crate::regions::Region;
+use crate::sender::Sender;
+
+/// How often a waiting attempt asks the scheduler for the region's leader.
+const LEADER_CHECK: Duration = Duration::from_secs(1);
+
+/// Lets all attempts that wait for one region share their questions to the scheduler.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderCheck(Mutex<Checked>);
+
+#[derive(Debug, Default)]
+struct Checked {
+    next_at: Duration,
+    /// The store that the scheduler last named, and when it was asked.
+    named: Option<(u64, Duration)>,
+}
+
+impl LeaderCheck {
+    fn lock(&self) -> MutexGuard<'_, Checked> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the caller must ask now.
+    fn take_turn(&self, now: Duration) -> bool {
+        let mut checked = self.lock();
+        let is_due = now >= checked.next_at;
+        if is_due {
+            checked.next_at = now + LEADER_CHECK;
+        }
+        is_due
+    }
+}
+
+impl<C: Cluster> Sender<C> {
+    /// Waits for the result of `request`, which goes to `store` as the presumed leader of `region`.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`](crate::Error::TimedOut) at the deadline. If the request has begun, `budget` is in doubt.
+    pub(crate) async fn response<T>(
+        &self,
+        region: &Region,
+        store: u64,
+        mut request: Pin<&mut impl Future<Output = Result<T, Unreachable>>>,
+        budget: &mut Budget,
+    ) -> Result<Result<T, Unreachable>> {
+        let (cluster, began) = (&**self.cluster(), self.cluster().now());
+        if budget.left(began).is_zero() {
+            return Err(budget.cut_off(&format!("no time was left for a request to store {store}")));
+        }
+        budget.has_sent = true;
+        // The scheduler's view may be out of date, so each abandoned attempt gives the next one more time.
+        let interval = LEADER_CHECK * (1 << budget.abandoned.min(10));
+        if let Some(result) = before(cluster, interval.min(budget.left(began)), request.as_mut()).await {
+            return Ok(result);
+        }
+        let may_resend = !budget.is_sent_once;
+        let replaced = Box::pin(async move {
+            if may_resend { self.other_leader(region, store, began).await } else { std::future::pending().await }
+        });
+        let mut either = pin!(select(request, replaced));
+        loop {
+            let ended = budget.limit(cluster, either.as_mut()).await;
+            let waited = cluster.now() - began;
+            let is_working =
+                budget.is_long_running || (waited >= LEADER_CHECK && cluster.is_transferring(store, waited));
+            match ended {
+                Some(Either::Left((result, _))) => {
+                    // Leaves time for the call's next step. A series of slow rejections must not keep it alive.
+                    if is_working && result.is_ok() && !budget.is_retry {
+                        budget.extend(cluster.now());
+                    }
+                    return Ok(result);
+                }
+                Some(Either::Right((leader, _))) => {
+                    budget.abandoned += 1;
+                    let reason = format!("no response, and store {leader} leads the region now");
+                    return Ok(Err(Unreachable { reason, is_unsent: false, is_final: false }));
+                }
+                None if is_working && budget.extend(cluster.now()) => {}
+                None => {
+                    if budget.is_most_of_it(waited) {
+                        self.regions().store_failed(region, store, cluster.now());
+                    }
+                    budget.is_in_doubt = true;
+                    return Err(budget.cut_off(&format!("store {store}: no response in {:.1} s", waited.as_secs_f64())));
+                }
+            }
+        }
+    }
+
+    /// Completes when the scheduler, asked after `since`, names another store than `store` as the region's leader.
+    async fn other_leader(&self, region: &Region, store: u64, since: Duration) -> u64 {
+        let (start, end, check) = (&region.meta().start_key, region.end(), &region.leader_check);
+        loop {
+            let now = self.cluster().now();
+            if check.take_turn(now) {
+                let located = self.cluster().regions_in(start.clone(), end.clone(), 1).await.unwrap_or_default();
+                if let Some((found, Some(leader))) = located.first()
+                    && found.start_key <= start
+                {
+                    check.lock().named = Some((leader.store_id, now));
+                }
+            }
+            let named = check.lock().named;
+            match named {
+                Some((leader, asked)) if leader != store && asked > since => return leader,
+                _ => self.cluster().timer(LEADER_CHECK).await,
+            }
+        }
+    }
+}

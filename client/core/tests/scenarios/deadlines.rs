@@ -1,0 +1,255 @@
+//! No call outlasts its timeout, whichever of its requests is the first that gets no response.
+//!
+//! The stories' world responds at once, so these tests have one in which requests take virtual time.
+
+use std::future::{pending, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use client_core::call::{Incoming, Outgoing};
+use client_core::txn::Mode;
+use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Result, Sender, TxnClient, Unreachable};
+use futures_util::TryStreamExt;
+use proto::errorpb;
+use proto::kvrpcpb::{PrewriteResponse, RawCasResponse, RawPutResponse};
+use proto::metapb::{Peer, Region};
+use proto::tikvpb::batch_commands_request::request::Cmd as Request;
+use proto::tikvpb::batch_commands_response::response::Cmd as Response;
+
+const SECOND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct State {
+    now: Duration,
+    next_timer: Option<Duration>,
+    /// The requests after which all members fall silent.
+    responses_left: Option<usize>,
+    /// Store 1 never responds, and store 2 leads from this time on.
+    deposed_at: Option<Duration>,
+    /// The stores serve one request after the other, each in this time.
+    service_time: Duration,
+    busy_until: Duration,
+    is_transferring: bool,
+    undetermined_responses: usize,
+    /// Whether a store has received a request that makes a write take effect.
+    may_be_applied: bool,
+    asked: Vec<u64>,
+}
+
+struct World(Mutex<State>);
+
+impl World {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+
+    async fn respond(&self) {
+        let left = self.state().responses_left;
+        if left == Some(0) {
+            pending::<()>().await;
+        }
+        self.state().responses_left = left.map(|left| left - 1);
+    }
+}
+
+impl State {
+    fn serve(&mut self, request: Outgoing) -> Incoming {
+        let undetermined = errorpb::Error { undetermined_result: Some(Default::default()), ..Default::default() };
+        let region_error = (self.asked.len() <= self.undetermined_responses).then_some(undetermined);
+        let Outgoing::Batched(request) = request else {
+            self.may_be_applied = true;
+            return Incoming::Swap(RawCasResponse { region_error, ..Default::default() });
+        };
+        let (applies, response) = match request {
+            Request::Get(_) => (false, Response::Get(Default::default())),
+            Request::Scan(_) => (false, Response::Scan(Default::default())),
+            Request::PessimisticLock(_) => (false, Response::PessimisticLock(Default::default())),
+            Request::PessimisticRollback(_) => (false, Response::PessimisticRollback(Default::default())),
+            Request::BatchRollback(_) => (false, Response::BatchRollback(Default::default())),
+            Request::CheckSecondaryLocks(_) => (false, Response::CheckSecondaryLocks(Default::default())),
+            Request::RawPut(_) => (true, Response::RawPut(RawPutResponse { region_error, ..Default::default() })),
+            Request::RawBatchPut(_) => (true, Response::RawBatchPut(Default::default())),
+            Request::RawDeleteRange(_) => (true, Response::RawDeleteRange(Default::default())),
+            Request::Commit(_) => (true, Response::Commit(Default::default())),
+            Request::Prewrite(prewrite) => {
+                let response = PrewriteResponse { one_pc_commit_ts: prewrite.try_one_pc.into(), ..Default::default() };
+                (prewrite.try_one_pc, Response::Prewrite(response))
+            }
+            other => panic!("contract of the test: no call sends {other:?}"),
+        };
+        self.may_be_applied |= applies;
+        Incoming::Batched(response)
+    }
+}
+
+impl Cluster for World {
+    fn cluster_id(&self) -> u64 {
+        1
+    }
+
+    async fn regions(&self, _: Bytes, _: u32) -> Result<Vec<Located>, Unreachable> {
+        self.respond().await;
+        let peers = Vec::from_iter((1..=3).map(|id| Peer { id, store_id: id, ..Default::default() }));
+        let state = self.state();
+        let leader = peers[usize::from(state.deposed_at.is_some_and(|time| time <= state.now))];
+        Ok(vec![(Region { id: 1, peers, ..Default::default() }, Some(leader))])
+    }
+
+    async fn timestamp(&self) -> Result<u64, Unreachable> {
+        self.respond().await;
+        Ok(1)
+    }
+
+    async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
+        let (response, time) = {
+            let mut state = self.state();
+            state.asked.push(store);
+            state.busy_until = state.busy_until.max(state.now) + state.service_time;
+            (state.serve(call.into_outgoing()), state.busy_until - state.now)
+        };
+        if store == 1 && self.state().deposed_at.is_some() {
+            pending::<()>().await;
+        }
+        self.respond().await;
+        self.sleep(time).await;
+        Ok(C::Answer::from_incoming(response).unwrap())
+    }
+
+    fn is_elsewhere(&self, _: u64) {}
+
+    fn is_near(&self, store: u64) -> bool {
+        store == 1
+    }
+
+    fn is_transferring(&self, _: u64, _: Duration) -> bool {
+        self.state().is_transferring
+    }
+
+    fn now(&self) -> Duration {
+        self.state().now
+    }
+
+    fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send {
+        let end = self.now() + time;
+        poll_fn(move |_| {
+            let mut state = self.state();
+            if state.now >= end {
+                return Poll::Ready(());
+            }
+            state.next_timer = Some(state.next_timer.map_or(end, |next| next.min(end)));
+            Poll::Pending
+        })
+    }
+
+    fn timer(&self, time: Duration) -> impl Future<Output = ()> + Send {
+        self.sleep(time)
+    }
+
+    fn spawn(&self, _: Pin<Box<dyn Future<Output = ()> + Send>>) {}
+
+    fn random(&self) -> u64 {
+        0
+    }
+}
+
+async fn call(name: &str, sender: Sender<World>) -> Result<()> {
+    let (raw, transactions) = (RawClient::new(sender.clone()), TxnClient::new(sender));
+    let write = |mode| transactions.transact(mode, |txn| Box::pin(txn.put("k", "v")));
+    let large = || (0..5).map(|key| (Bytes::from(vec![key]), Bytes::from(vec![0; 400 << 10])));
+    match name {
+        "put" => raw.put("k", "v").await,
+        "swap" => raw.compare_and_swap("k", None, "v").await.map(drop),
+        "delete range" => raw.delete_range(..).await,
+        "large batch" => raw.batch_put(large()).await,
+        "load" => transactions.load(large().map(|(key, value)| (key, Some(value)))).await,
+        "get" => transactions.snapshot().await?.get("k").await.map(drop),
+        "replica get" => transactions.clone().reading_from(Replica::Nearest).snapshot_at(1).get("k").await.map(drop),
+        "scan" => transactions.snapshot_at(1).scan_pages(..).try_collect::<Vec<_>>().await.map(drop),
+        "one phase" => write(Mode::OPTIMISTIC).await,
+        "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
+        "large commit" => {
+            let mut txn = transactions.begin(Mode::OPTIMISTIC).await?;
+            for (key, value) in large() {
+                txn.put(key, value).await?;
+            }
+            txn.commit().await.map(drop)
+        }
+        _ => panic!("contract of the test: no call is named {name}"),
+    }
+}
+
+/// Runs a call to its end, and returns its result and the final state.
+fn run(name: &str, state: State) -> (Result<()>, State) {
+    let world = Arc::new(World(Mutex::new(state)));
+    let mut running = pin!(call(name, Sender::new(world.clone(), TIMEOUT)));
+    loop {
+        let polled = running.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let mut state = world.state();
+        if let Poll::Ready(result) = polled {
+            return (result, std::mem::take(&mut *state));
+        }
+        state.now = state.next_timer.take().unwrap_or_else(|| panic!("{name} waits without a timeout"));
+    }
+}
+
+#[test]
+fn every_call_ends_in_time_and_is_undetermined_only_if_it_may_be_applied() {
+    for name in
+        ["put", "swap", "delete range", "large batch", "load", "get", "replica get", "scan", "one phase", "two phases"]
+    {
+        for responses in 0.. {
+            let (result, state) = run(name, State { responses_left: Some(responses), ..Default::default() });
+            let case = format!("{name}, after {responses} responses: {result:?} at {:?}", state.now);
+            assert!(state.now <= TIMEOUT, "{case}");
+            match result {
+                Ok(()) => break,
+                Err(Error::Undetermined(_)) => assert!(state.may_be_applied, "{case}"),
+                // A load is not atomic, so some of its parts may have been acknowledged.
+                Err(Error::TimedOut { .. }) => assert!(!state.may_be_applied || name == "load", "{case}"),
+                Err(_) => panic!("{case}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_request_that_a_deposed_leader_holds_goes_to_its_successor() {
+    let deposed = |at| State { deposed_at: Some(at), ..Default::default() };
+    for name in ["get", "scan", "put", "one phase", "two phases"] {
+        let (result, state) = run(name, deposed(3 * SECOND));
+        assert!(result.is_ok() && state.now < 4 * SECOND, "{name}: {result:?} at {:?}", state.now);
+    }
+    let (result, state) = run("swap", deposed(3 * SECOND));
+    assert!(matches!(result, Err(Error::Undetermined(_))) && state.asked == [1], "{result:?}");
+    let (result, state) = run("replica get", deposed(Duration::ZERO));
+    assert!(result.is_ok() && state.asked == [1, 2], "{result:?}");
+}
+
+#[test]
+fn an_undetermined_response_counts_as_a_lost_one() {
+    let undetermined = |times| State { undetermined_responses: times, ..Default::default() };
+    let (result, state) = run("put", undetermined(1));
+    assert!(result.is_ok() && state.asked == [1, 2], "{result:?}");
+    assert!(matches!(run("put", undetermined(usize::MAX)).0, Err(Error::Undetermined(_))));
+    assert!(matches!(run("swap", undetermined(1)).0, Err(Error::Undetermined(_))));
+}
+
+#[test]
+fn slow_requests_are_sent_once_and_a_bulk_call_lasts_while_they_complete() {
+    for (name, requests) in [("put", 1), ("large batch", 5), ("load", 5), ("large commit", 6)] {
+        let (result, state) = run(name, State { service_time: 7 * SECOND, ..Default::default() });
+        assert!(result.is_ok() && state.asked.len() == requests, "{name}: {result:?} after {:?}", state.asked);
+    }
+}
+
+#[test]
+fn a_transfer_extends_the_deadline_for_ten_minutes_at_most() {
+    let slow = |seconds| State { service_time: SECOND * seconds, is_transferring: true, ..Default::default() };
+    assert!(run("two phases", slow(100)).0.is_ok());
+    let (result, state) = run("put", slow(1000));
+    assert!(matches!(result, Err(Error::Undetermined(_))) && state.now == 600 * SECOND, "{result:?}");
+}

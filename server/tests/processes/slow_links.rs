@@ -1,0 +1,27 @@
+//! A client whose links to the stores are slow, with default keepalives.
+
+use std::time::Duration;
+
+use test_cluster::{Cluster, Options};
+
+async fn write_and_read(bytes_per_second: u32, delay: Duration, size: usize) {
+    let cluster = Cluster::start_with_proxies(Options::default()).await;
+    cluster.client().await.raw().put("key", "").await.expect("a write, for which the stores connect");
+    // All of them, or the client would go through another store.
+    (0..3).for_each(|store| cluster.slow_down_store(store, bytes_per_second, delay));
+    let (raw, value) = (cluster.client().await.raw(), vec![7; size]);
+    raw.put("key", value.clone()).await.expect("put");
+    assert!(raw.get("key").await.expect("get").is_some_and(|read| read == value), "the value differs");
+    // A swap is never resent, so it fails if its connection is taken for dead even once.
+    assert!(raw.compare_and_swap("other", None, value).await.expect("swap").is_done);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_values_cross_a_buffering_link_of_half_a_megabit() {
+    write_and_read(64 << 10, Duration::ZERO, 300 << 10).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_cross_a_link_with_a_delay_of_seconds() {
+    write_and_read(u32::MAX, Duration::from_secs(2), 1).await;
+}
