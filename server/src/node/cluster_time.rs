@@ -68,6 +68,10 @@ impl WallClock for ClusterTime {
         if self.is_known() { self.unix_ms() / 1000 } else { 0 }
     }
 
+    fn ttl_margin(&self) -> Option<u64> {
+        self.clock.ttl_margin()
+    }
+
     fn is_known(&self) -> bool {
         self.is_compared.load(Ordering::Acquire) || self.clock.time().is_confirmed()
     }

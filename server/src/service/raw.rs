@@ -25,7 +25,7 @@ use storage::{CasOutcome, CompareAndSwap, Modify, Reader, RegionReader};
 use super::answers::AnswerRoom;
 use super::read_load::LoadSink;
 use super::region_error::Failure;
-use super::ttl_guard::{TtlGuard, reject_if};
+use super::ttl_guard::{TtlGuard, admit_ttls, reject_if};
 use super::txn::TxnCommands;
 use super::walks::Walks;
 use super::{context, pages, panics};
@@ -126,9 +126,9 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawPut`.
     pub async fn put(&self, request: RawPutRequest) -> RawPutResponse {
-        let RawPutRequest { context, key, value, cf, ttl, .. } = request;
+        let RawPutRequest { context, key, value, cf, mut ttl, .. } = request;
         let command = |ctx| async move {
-            reject_if(ttl != 0 && !self.clock.is_known())?;
+            admit_ttls(&*self.clock, std::slice::from_mut(&mut ttl)).await?;
             self.store.put(&ctx, &cf, key, value, ttl).await
         };
         let (region_error, error) = answer_nothing(self.run(Command::RawPut, context, command).await);
@@ -145,7 +145,7 @@ impl<S: AnyStorage> RawCommands<S> {
         }
         let pairs: Vec<Pair> = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
         let command = |ctx| async move {
-            reject_if(!self.clock.is_known() && ttls.iter().any(|ttl| *ttl != 0))?;
+            admit_ttls(&*self.clock, &mut ttls).await?;
             self.store.batch_put(&ctx, &cf, pairs, &ttls).await
         };
         let (region_error, error) = answer_nothing(self.run(Command::RawBatchPut, context, command).await);
@@ -244,14 +244,14 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawCompareAndSwap`.
     pub async fn compare_and_swap(&self, request: RawCasRequest, room: &AnswerRoom) -> RawCasResponse {
-        let RawCasRequest { context, key, value, previous_not_exist, previous_value, cf, ttl, delete } = request;
+        let RawCasRequest { context, key, value, previous_not_exist, previous_value, cf, mut ttl, delete } = request;
         if delete {
             let error = "a compare-and-swap that deletes is not supported by this server".to_owned();
             return RawCasResponse { error, ..Default::default() };
         }
         let previous = (!previous_not_exist).then_some(previous_value);
         let command = |ctx| async move {
-            reject_if(ttl != 0 && !self.clock.is_known())?;
+            admit_ttls(&*self.clock, std::slice::from_mut(&mut ttl)).await?;
             self.check_stored_ttl(&ctx, &cf, &key).await?;
             let outcome = self.store.compare_and_swap(&ctx, &cf, key, value, previous, ttl).await?;
             let taken = room.take(outcome.previous.as_ref().map_or(0, Bytes::len));

@@ -1,19 +1,40 @@
-//! Rejects raw requests that involve a TTL while the store does not know the time.
+//! Rejects raw requests that involve a TTL while the store does not know the time, and delays writes with a TTL
+//! while the time is disputed.
 //!
 //! Owner: each request. Invariant: a request that neither sets nor reads a TTL passes.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raftstore::raft_storage::no_timestamp;
-use storage::raw::value;
+use storage::raw::{WallClock, value};
 use storage::{Cf, Cursor, Reader, Result};
+
+/// How often a delayed write checks the time.
+const POLL: Duration = Duration::from_millis(50);
 
 /// Fails with an error after which clients retry.
 pub(super) fn reject_if(lacks_time: bool) -> Result<()> {
     if lacks_time {
         return Err(no_timestamp("TTLs need the cluster time, which this store has not learned since its start"));
     }
+    Ok(())
+}
+
+/// Waits until expiry times can be computed for these TTLs of a write, and adds the clock's margin to them.
+pub(super) async fn admit_ttls(clock: &dyn WallClock, ttls: &mut [u64]) -> Result<()> {
+    if ttls.iter().all(|ttl| *ttl == 0) {
+        return Ok(());
+    }
+    reject_if(!clock.is_known())?;
+    let margin = loop {
+        match clock.ttl_margin() {
+            Some(margin) => break margin,
+            None => Box::pin(tokio::time::sleep(POLL)).await,
+        }
+    };
+    ttls.iter_mut().filter(|ttl| **ttl != 0).for_each(|ttl| *ttl = ttl.saturating_add(margin));
     Ok(())
 }
 
@@ -122,6 +143,29 @@ mod tests {
         fn is_known(&self) -> bool {
             false
         }
+    }
+
+    /// A time whose dispute is overdue from this instant on.
+    struct DisputedTime(tokio::time::Instant);
+
+    impl WallClock for DisputedTime {
+        fn unix_seconds(&self) -> u64 {
+            1
+        }
+
+        fn ttl_margin(&self) -> Option<u64> {
+            (tokio::time::Instant::now() >= self.0).then_some(100)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_writes_with_ttls_wait_for_a_disputed_time() {
+        let clock = DisputedTime(tokio::time::Instant::now() + 10 * super::POLL);
+        super::admit_ttls(&clock, &mut [0]).await.unwrap();
+        assert_eq!(clock.ttl_margin(), None);
+        let mut ttls = [0, 5, u64::MAX];
+        super::admit_ttls(&clock, &mut ttls).await.unwrap();
+        assert_eq!(ttls, [0, 105, u64::MAX]);
     }
 
     #[tokio::test]

@@ -10,6 +10,12 @@ pub trait WallClock: Send + Sync + 'static {
     fn is_known(&self) -> bool {
         true
     }
+
+    /// The seconds to add to a new TTL, because the time may be about to step forward. `None`, for a few seconds at
+    /// most, while a write with a TTL should wait.
+    fn ttl_margin(&self) -> Option<u64> {
+        Some(0)
+    }
 }
 
 impl<F: Fn() -> u64 + Send + Sync + 'static> WallClock for F {
