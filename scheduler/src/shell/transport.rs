@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::link::Keepalive;
 use prost::Message as _;
 use proto::memberpb::Piece;
 use proto::memberpb::members_client::MembersClient;
@@ -33,12 +34,10 @@ use crate::group::Identity;
 const QUEUE: usize = 1024;
 /// Bytes in a piece: less than what gRPC takes as one message.
 const PIECE: usize = 1 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// Whose machine has gone without a word is noticed by unanswered pings.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
+const KEEPALIVE: Keepalive = Keepalive::from_secs(2, 2);
 
 const CLUSTER: &str = "source_cluster_id";
 const MEMBER: &str = "source_member_id";
@@ -230,13 +229,7 @@ impl Dialer {
     async fn connect(&self, address: &str) -> Result<MembersClient<Channel>, Status> {
         let unreachable = |error: &dyn std::error::Error| Status::unavailable(error.to_string());
         let endpoint = self.security.endpoint(address).map_err(|error| unreachable(&error))?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .keep_alive_while_idle(true);
-        Ok(MembersClient::new(proto::client::connect(endpoint).await.map_err(|error| unreachable(&error))?))
+        Ok(MembersClient::new(KEEPALIVE.connect(endpoint).await.map_err(|error| unreachable(&error))?))
     }
 }
 

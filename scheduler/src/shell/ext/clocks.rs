@@ -43,6 +43,11 @@ fn read(clock: &dyn Clock) -> Reading {
     Reading::new(clock.monotonic_ms().unwrap_or(wall_ms), wall_ms)
 }
 
+fn retry(message: &str) -> Error {
+    let error = errorpb::Error { message: message.to_owned(), ..Default::default() };
+    Error::Storage(storage::Error::Region(error.into()))
+}
+
 impl ClusterTime {
     pub(crate) fn new(member_id: u64, system: Arc<dyn Clock>, logger: Logger) -> Self {
         let clock = system.clone();
@@ -66,6 +71,15 @@ impl ClusterTime {
             return self.now_ms();
         }
         self.now_ms().min(self.monotonic_ms().saturating_add_signed(self.earliest_offset_ms.load(Ordering::SeqCst)))
+    }
+
+    /// The TTL to store for a new GC hold. Fails with a retryable error while a vote on a jump of the clock is pending.
+    pub(crate) fn hold_ttl(&self, seconds: i64) -> Result<i64> {
+        if seconds <= 0 || seconds == i64::MAX {
+            return Ok(seconds);
+        }
+        let pending = || retry("the scheduler's clock has jumped, and is being compared with the others; retry");
+        Ok(seconds.saturating_add_unsigned(self.member.ttl_margin().ok_or_else(pending)?))
     }
 
     pub(crate) fn uptime_ms(&self) -> u64 {
@@ -113,9 +127,7 @@ impl<E: Engine> Node<E> {
         let Some(session) = self.session_awaiting_clocks()? else { return Ok(()) };
         self.compare_clocks(cluster, &CompareClocksRequest::default());
         if cluster.clock_vote().awaits_reports() {
-            let message = "the new scheduler leader is comparing its clock with the other members'; retry";
-            let error = errorpb::Error { message: message.to_owned(), ..Default::default() };
-            return Err(Error::Storage(storage::Error::Region(error.into())));
+            return Err(retry("the new scheduler leader is comparing its clock with the other members'; retry"));
         }
         self.time.heard_session.store(session, Ordering::SeqCst);
         Ok(())

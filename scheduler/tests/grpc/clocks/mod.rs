@@ -9,7 +9,7 @@ use client::SchedulerClient;
 use client::clock::{MemberClock, Owner, Reading};
 use proto::healthpb::CompareClocksRequest;
 use proto::healthpb::clocks_client::ClocksClient;
-use proto::pdpb::{GetMinTsRequest, StoreStats};
+use proto::pdpb::{GetMinTsRequest, StoreStats, UpdateServiceGcSafePointRequest};
 use storage::MemEngine;
 use storage::mvcc::timestamp;
 
@@ -135,4 +135,19 @@ async fn a_store_that_starts_without_a_majority_takes_the_leaders_confirmed_time
     let clock = MemberClock::new(Owner::Store(1), || Reading::new(0, AHEAD_MS), logger());
     clock.compare(&client).await;
     assert_eq!(clock.time().time_ms(0), START_MS + 60_000);
+}
+
+#[tokio::test]
+async fn a_hold_that_is_set_after_all_clocks_jump_survives_the_step() {
+    let (scheduler, client) = start().await;
+    scheduler.clock.set(AHEAD_MS);
+    let hold =
+        UpdateServiceGcSafePointRequest { header: header(), service_id: "new".into(), ttl: 60, safe_point: HELD };
+    let early = scheduler.client().await.update_service_gc_safe_point(hold).await.unwrap_err();
+    assert_eq!(early.code(), tonic::Code::Unavailable, "{early}");
+    for id in 1..=3 {
+        MemberClock::new(Owner::Store(id), || Reading::new(0, AHEAD_MS), logger()).compare(&client).await;
+    }
+    client.update_service_safe_point("new", HELD, 60).await.unwrap();
+    assert_eq!(client.update_gc_safe_point(HELD + 1).await.unwrap(), HELD);
 }

@@ -65,6 +65,10 @@ impl<const N: usize> World<N> {
         self.clocks.each_ref().map(|clock| clock.time_ms(0) as i64 - START_MS as i64)
     }
 
+    fn ttl_margin(&self, member: usize) -> Option<u64> {
+        self.clocks[member].ttl_margin(reading(self.monotonic_ms, self.walls[member]))
+    }
+
     fn named(&self) -> Vec<String> {
         self.cluster.clock_problems().into_iter().map(|problem| problem.cause).collect()
     }
@@ -167,4 +171,38 @@ fn reports_that_waited_for_a_paused_leader_do_not_count() {
     world.monotonic_ms += 600_000;
     (1..4).for_each(|member| world.report(member, 600_000));
     assert_eq!(world.errors(), [0; 4]);
+}
+
+#[test]
+fn a_ttl_that_begins_after_a_jump_counts_from_the_time_that_the_vote_chooses() {
+    for (walls, chosen) in
+        [([HOURS; 4], HOURS), ([-HOURS; 4], -HOURS), ([0, HOURS, 0, 0], 0), ([HOURS, HOURS, 0, 0], 0)]
+    {
+        for first in 0..4 {
+            let mut world = World { walls, ..World::confirmed() };
+            for turn in first..first + 10 {
+                for member in 0..4 {
+                    let start = world.ttl_margin(member).map(|margin| world.errors()[member] + 1000 * margin as i64);
+                    assert!(start.is_none_or(|start| start == chosen), "{walls:?}: member {member} uses {start:?}");
+                }
+                world.monotonic_ms += 250;
+                world.report(turn % 4, 0);
+            }
+            assert_eq!([0, 1, 2, 3].map(|member| world.ttl_margin(member)), [Some(0); 4], "{walls:?}");
+        }
+    }
+}
+
+#[test]
+fn without_a_vote_a_ttl_counts_from_the_later_time() {
+    for (jump, margin) in [(HOURS, 7_200), (-HOURS, 0)] {
+        let mut world = World { walls: [jump; 4], ..World::confirmed() };
+        assert_eq!(world.ttl_margin(1), None);
+        world.monotonic_ms += 3_000;
+        assert_eq!(world.ttl_margin(1), Some(margin));
+        world.run(0..4);
+        assert_eq!(world.ttl_margin(1), Some(0));
+        world.walls = [0; 4];
+        assert_eq!(world.ttl_margin(1), None, "the next jump is a new dispute");
+    }
 }

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use client::link::{Keepalive, Path};
 use security::Security;
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
@@ -19,8 +20,7 @@ use crate::shell::server::MAX_STREAMS;
 
 /// Includes the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval and timeout of the pings that detect a dead leader.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
+const KEEPALIVE: Keepalive = Keepalive::from_secs(2, 2);
 /// The bytes of a response that the follower buffers for a client that does not read.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// The most links that stay open without a call.
@@ -83,16 +83,12 @@ impl Checkout {
         let open = channel.get_or_try_init(|| async {
             let endpoint = self.links.security.endpoint(address)?;
             let endpoint = endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
-                .tcp_nodelay(true)
                 .initial_stream_window_size(STREAM_WINDOW)
                 // Unread responses never exhaust it, so they do not block the link's other calls.
-                .initial_connection_window_size(2 * MAX_STREAMS * STREAM_WINDOW)
-                .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(KEEP_ALIVE);
-            proto::client::connect(endpoint).await
+                .initial_connection_window_size(2 * MAX_STREAMS * STREAM_WINDOW);
+            KEEPALIVE.connect(endpoint).await
         });
-        tokio::time::timeout(CONNECT_TIMEOUT, open).await.ok()?.ok().cloned()
+        tokio::time::timeout(CONNECT_TIMEOUT + Path::to(address).slack(), open).await.ok()?.ok().cloned()
     }
 
     /// Forgets a failed connection, and the idle ones, each of which would fail another call if the leader is gone.

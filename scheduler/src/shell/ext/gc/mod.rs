@@ -22,6 +22,11 @@ impl<E: Engine> Node<E> {
         if REMOVERS.contains(&service_id) { self.time.earliest_ms() } else { self.now_ms() }
     }
 
+    /// A collector's announcement protects no versions, so it need not wait for a disputed time.
+    fn ttl_for(&self, service_id: &[u8], ttl: i64) -> crate::state::Result<i64> {
+        if REMOVERS.contains(&service_id) { Ok(ttl) } else { self.time.hold_ttl(ttl) }
+    }
+
     pub(crate) fn get_gc_safe_point(&self, request: GetGcSafePointRequest) -> Answer<GetGcSafePointResponse> {
         self.answer(request.header.as_ref(), |cluster| {
             let safe_point = cluster.gc_state_in(None, caller(&request.header), self.now_ms())?.gc_safe_point;
@@ -60,7 +65,7 @@ impl<E: Engine> Node<E> {
         let UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point } = request;
         self.answer(header.as_ref(), |cluster| {
             self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
-            let now_ms = self.time_for(&service_id);
+            let (ttl, now_ms) = (self.ttl_for(&service_id, ttl)?, self.time_for(&service_id));
             let minimum = cluster.update_service_safe_point(&service_id, safe_point, ttl, now_ms)?;
             Ok(UpdateServiceGcSafePointResponse {
                 ttl: minimum.ttl(now_ms / 1000),
@@ -81,7 +86,7 @@ impl<E: Engine> Node<E> {
         self.answer(header.as_ref(), |cluster| {
             let keyspace = keyspace_v2(keyspace_id, &keyspace_identity)?;
             self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
-            let now_ms = self.time_for(&service_id);
+            let (ttl, now_ms) = (self.ttl_for(&service_id, ttl)?, self.time_for(&service_id));
             let minimum =
                 cluster.update_service_safe_point_in(keyspace, caller, &service_id, safe_point, ttl, now_ms)?;
             Ok(UpdateServiceSafePointV2Response {
@@ -126,9 +131,9 @@ impl<E: Engine> Node<E> {
 
     pub(crate) fn set_gc_barrier(&self, request: SetGcBarrierRequest) -> Answer<SetGcBarrierResponse> {
         let SetGcBarrierRequest { header, keyspace_scope, barrier_id, barrier_ts, ttl_seconds } = request;
-        let barrier = GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
             self.check_clock_reports(cluster)?;
+            let barrier = GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: self.time.hold_ttl(ttl_seconds)? };
             let set = cluster.set_gc_barrier(keyspace(keyspace_scope), caller(&header), barrier, self.now_ms())?;
             Ok(SetGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })
@@ -148,9 +153,9 @@ impl<E: Engine> Node<E> {
         request: SetGlobalGcBarrierRequest,
     ) -> Answer<SetGlobalGcBarrierResponse> {
         let SetGlobalGcBarrierRequest { header, barrier_id, barrier_ts, ttl_seconds } = request;
-        let barrier = GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
             self.check_clock_reports(cluster)?;
+            let barrier = GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: self.time.hold_ttl(ttl_seconds)? };
             let set = cluster.set_global_gc_barrier(barrier, self.now_ms())?;
             Ok(SetGlobalGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })
