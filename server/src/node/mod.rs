@@ -32,6 +32,7 @@ pub mod repair;
 pub mod replicated;
 mod request_threads;
 mod resolver;
+mod rivals;
 mod scheduler_link;
 pub mod standalone;
 pub(crate) mod starts;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use client::{Error as SchedulerError, SchedulerClient};
 use proto::featurepb::StoreReport;
 use proto::metapb::{Store, StoreLabel};
-use proto::pdpb::StoreStats;
+use proto::pdpb::{ErrorType, StoreStats};
 use proto::raft_serverpb::StoreIdent;
 use raftstore::{Engines, keys};
 use slog::{Logger, info, warn};
@@ -22,6 +22,7 @@ use storage::mvcc::timestamp;
 use storage::raw::WallClock as _;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
+use super::rivals::{Conflict, Rivals};
 use super::starts::{Starts, first_step};
 use crate::Error;
 use crate::clock::SystemClock;
@@ -29,8 +30,6 @@ use crate::config::Config;
 
 /// The version that a store registers with: the TiKV whose protocol it speaks, because tools compare it with what they need.
 const PROTOCOL_VERSION: &str = "7.5.0";
-/// The scheduler takes a store for dead after half a minute of silence.
-const PATIENCE: Duration = Duration::from_secs(40);
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a report waits for a timestamp. Without one it is complete, too.
 const TIMESTAMP_PATIENCE: Duration = Duration::from_secs(2);
@@ -116,8 +115,8 @@ impl Registration {
         Store { incarnation: self.incarnation.load(Ordering::Relaxed), ..self.store.clone() }
     }
 
-    /// Registers, or tells the present address. If another process was this store a moment ago, at another address, waits to see whether it
-    /// still is.
+    /// Registers the store at its present address. If another process had its id or its address a moment ago, waits to
+    /// see whether that one is still running.
     ///
     /// # Errors
     /// [`SchedulerError::StoreRunsElsewhere`] if it is, or has run since this folder was copied: this process must not go on. The scheduler's
@@ -128,20 +127,25 @@ impl Registration {
             self.check_age().await?;
         }
         self.scheduler.report_store(self.first_report.clone()).await?;
-        let (start, mut first_heard) = (Instant::now(), None);
+        let (start, mut rivals, mut logged) = (Instant::now(), Rivals::default(), None);
         loop {
-            let refusal = match self.scheduler.put_store(self.store()).await {
-                Err(refusal @ SchedulerError::StoreRunsElsewhere { .. }) => refusal,
+            let (conflict, refusal) = match self.scheduler.put_store(self.store()).await {
+                Err(refusal @ SchedulerError::StoreRunsElsewhere { .. }) => (Conflict::OldProcess, refusal),
+                Err(refusal @ SchedulerError::Refused { kind: ErrorType::DuplicatedEntry, .. }) => {
+                    (Conflict::Address, refusal)
+                }
                 other => {
                     self.is_admitted.fetch_or(other.is_ok(), Ordering::Relaxed);
                     return other;
                 }
             };
-            let heard = self.scheduler.get_store(self.store.id).await?.last_heartbeat;
-            if first_heard.is_none() {
-                info!(self.log, "another process recently used this store id, checking whether it is still running");
+            if logged.replace(conflict) != Some(conflict) {
+                info!(
+                    self.log,
+                    "another process recently used this store id or address, checking whether it still runs"
+                );
             }
-            if *first_heard.get_or_insert(heard) != heard || start.elapsed() > PATIENCE {
+            if !rivals.may_yield(&self.store, conflict, self.scheduler.get_all_stores().await?, start.elapsed()) {
                 return Err(refusal);
             }
             tokio::time::sleep(PAUSE).await;

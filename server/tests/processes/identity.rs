@@ -326,3 +326,23 @@ async fn a_feed_ends_when_its_cluster_is_replaced() {
     let error = tokio::time::timeout(TIMEOUT, end).await.expect("the feed ends");
     assert!(error.contains(&client.scheduler().cluster_id().to_string()), "{error}");
 }
+
+/// The scheduler frees the id of the stopped store at once, but the address of the crashed one only after 30 s.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_stores_start_with_each_others_address() {
+    let mut cluster = Cluster::start_with(options()).await;
+    assert!(cluster.stop_store(1).await.success());
+    cluster.kill_store(2);
+    let tmp = folder();
+    let _running = [(1, 2), (2, 1)].map(|(store, other)| {
+        let swap =
+            |arg: String| if arg == cluster.store_addr(store) { cluster.store_addr(other).to_owned() } else { arg };
+        let args = Vec::from_iter(cluster.store_args(store).into_iter().map(swap));
+        Process::spawn("a store that moved", &server_binary(), &args, &tmp.path().join(format!("{store}.log")))
+    });
+    for store in [1, 2] {
+        let timeout = TIMEOUT + std::time::Duration::from_secs(30);
+        wait_until("the store to be ready", timeout, || http_get(cluster.status_addr(store), "/ready")).await;
+    }
+    cluster.wait_serving(TIMEOUT).await;
+}
