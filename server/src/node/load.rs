@@ -7,17 +7,24 @@ use storage::raw::WallClock as _;
 
 use crate::clock::SystemClock;
 use crate::metrics::{Command, Metrics};
+use crate::snapshots::SnapshotTraffic;
 
 /// See the module's documentation.
 pub(super) struct Load {
     metrics: Arc<Metrics>,
+    snapshots: Option<SnapshotTraffic>,
     /// Unix seconds of the last report, and what had been counted by then.
     last: (u64, QueryStats),
 }
 
 impl Load {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
-        Self { last: (SystemClock.unix_seconds(), QueryStats::default()), metrics }
+        Self { last: (SystemClock.unix_seconds(), QueryStats::default()), metrics, snapshots: None }
+    }
+
+    /// Also reports the incoming snapshots that have advanced.
+    pub(super) fn with_snapshots(self, snapshots: SnapshotTraffic) -> Self {
+        Self { snapshots: Some(snapshots), ..self }
     }
 
     /// Completes a report that leaves now.
@@ -37,6 +44,7 @@ impl Load {
             ..Default::default()
         };
         let (since, before) = std::mem::replace(&mut self.last, (now_seconds, now));
+        stats.receiving_snap_count = self.snapshots.as_ref().map_or(0, SnapshotTraffic::take_advanced);
         stats.interval = Some(TimeInterval { start_timestamp: since, end_timestamp: now_seconds });
         stats.query_stats = Some(QueryStats {
             get: now.get - before.get,

@@ -90,7 +90,7 @@ impl<E: Engine> Regions<E> {
         router.features().forget();
         router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);
-        let load = Load::new(metrics.clone());
+        let load = Load::new(metrics.clone()).with_snapshots(traffic.clone());
         let link_task = link.start(orders, router.clone(), &config.storage, registration.clone(), load, beacon);
         lost.0.set(router.clone()).unwrap_or_else(|_| unreachable!("invariant: the router is set once"));
         let running = threads::start(parts, tick, log).map_err(raftstore_error)?;

@@ -10,19 +10,21 @@
 //! |---|---|
 //! | `send.rs` | from files to a stream |
 //! | `receive.rs` | from a stream to tables, verified |
+//! | `progress.rs` | which incoming transfers advance |
 //! | `throttle.rs` | so many bytes a second |
 //! | `aside.rs` | the thread of a transfer |
 //!
 //! Raft hears in any case how a transfer went: the sender's drop guard reports what nobody else has reported.
 
 mod aside;
+mod progress;
 mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
 mod throttle;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use raftstore::snapshot::SnapshotStore;
@@ -31,6 +33,7 @@ use tokio::sync::Semaphore;
 
 use crate::config::RaftstoreConfig;
 use crate::metrics::Metrics;
+use progress::Progress;
 pub use throttle::Throttle;
 
 /// Bytes of a piece of a snapshot: small, so that nothing else waits long behind one. Whoever reads or writes files lets others run after
@@ -42,15 +45,12 @@ const PIECES_AHEAD: usize = 16;
 const STALLED: Duration = Duration::from_secs(30);
 /// A snapshot waits so long for its turn to be sent; raft asks again later.
 const TURN: Duration = Duration::from_secs(60);
-
-/// However slow the other side is, a snapshot moves at so many bytes a second, or it is given up.
-const SLOWEST: u64 = 1 << 20;
+/// A sender aborts if the network takes no piece for this long. It includes the time in which the buffers drain.
+const SEND_STALLED: Duration = Duration::from_secs(90);
 
 /// One direction of a store's snapshot traffic.
 struct Lane {
     name: &'static str,
-    /// [`SLOWEST`], or half of what each gets of a low rate when all places are taken.
-    slowest: u64,
     slots: Arc<Semaphore>,
     throttle: Throttle,
     metrics: Arc<Metrics>,
@@ -59,9 +59,8 @@ struct Lane {
 impl Lane {
     fn new(name: &'static str, config: &RaftstoreConfig, metrics: &Arc<Metrics>) -> Self {
         let (places, rate) = (config.snapshot_concurrency, config.snapshot_rate.0);
-        let share = if rate == 0 { SLOWEST } else { rate / places as u64 / 2 };
         let (slots, throttle) = (Arc::new(Semaphore::new(places)), Throttle::new(rate));
-        Self { name, slowest: share.clamp(1, SLOWEST), slots, throttle, metrics: metrics.clone() }
+        Self { name, slots, throttle, metrics: metrics.clone() }
     }
 
     /// Counts a transfer that has ended.
@@ -90,6 +89,7 @@ struct Shared {
     store: SnapshotStore,
     sending: Lane,
     receiving: Lane,
+    progress: Mutex<Progress>,
     max_message_size: usize,
     log: Logger,
 }
@@ -105,6 +105,17 @@ impl SnapshotTraffic {
     ) -> Self {
         let lane = |name| Lane::new(name, config, metrics);
         let (sending, receiving) = (lane("sent"), lane("received"));
-        Self { shared: Arc::new(Shared { store, sending, receiving, max_message_size, log }) }
+        Self {
+            shared: Arc::new(Shared { store, sending, receiving, progress: Mutex::default(), max_message_size, log }),
+        }
+    }
+
+    /// How many incoming snapshots have advanced since the last call.
+    pub(crate) fn take_advanced(&self) -> u32 {
+        self.progress().take_advanced()
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.shared.progress.lock().expect("invariant: the lock is not poisoned")
     }
 }

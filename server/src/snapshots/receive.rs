@@ -80,6 +80,7 @@ impl SnapshotTraffic {
     ) -> Result<(ReceivedSnapshot, u64), Status> {
         let slot = self.shared.receiving.slots.clone().try_acquire_owned();
         let slot = slot.map_err(|_| Status::resource_exhausted("too many snapshots are being received"))?;
+        let peer_id = message.to_peer.unwrap_or_default().id;
         let sink = self.shared.store.receive(message);
         let sink = sink.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (pieces, waiting) = mpsc::channel(PIECES_AHEAD);
@@ -109,6 +110,7 @@ impl SnapshotTraffic {
                 }
             };
             bytes += chunk.data.len() as u64;
+            self.progress().record(peer_id, bytes);
             patience.came(chunk.data.len(), asked.elapsed());
             self.shared.receiving.pass(chunk.data.len()).await;
             if pieces.send(Piece::Data(chunk.data, taken)).await.is_err() {
@@ -120,7 +122,10 @@ impl SnapshotTraffic {
         match (broke, written) {
             (Some(status), _) => Err(status),
             (None, Err(error)) => Err(Status::data_loss(error.to_string())),
-            (None, Ok(snapshot)) => Ok((snapshot, bytes)),
+            (None, Ok(snapshot)) => {
+                self.progress().complete(peer_id);
+                Ok((snapshot, bytes))
+            }
         }
     }
 }

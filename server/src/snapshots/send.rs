@@ -1,18 +1,20 @@
 //! From files to a stream.
 
+use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
 use raftstore::snapshot::{SnapshotId, decode_data};
 use slog::{info, warn};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tonic::Code;
 
 use super::aside::run_aside;
-use super::{PIECE, PIECES_AHEAD, SnapshotTraffic, TURN};
+use super::{PIECE, PIECES_AHEAD, SEND_STALLED, SnapshotTraffic, TURN};
 use crate::transport::{Dialer, connect};
 
 impl SnapshotTraffic {
@@ -56,10 +58,11 @@ impl SnapshotTraffic {
             }
             Ok::<_, raftstore::Error>(source)
         })?;
-        let limit = Duration::from_secs(60 + size / self.shared.sending.slowest);
         let mut client = client.max_encoding_message_size(self.shared.max_message_size);
-        let answer = tokio::time::timeout(limit, client.snapshot(self.chunks(message, read))).await;
-        let answer = answer.map_err(|_| format!("the transfer timed out after {} s", limit.as_secs()));
+        let advanced = Arc::new(Notify::new());
+        let notifier = advanced.clone();
+        let chunks = self.chunks(message, read).inspect(move |_| notifier.notify_one());
+        let answer = while_advancing(&advanced, client.snapshot(chunks)).await;
         // If the files could not be read, that is the reason why the other side was not content.
         drop(client);
         let source = reader.await?.map_err(|error| error.to_string())?;
@@ -85,7 +88,35 @@ impl SnapshotTraffic {
     }
 }
 
+/// Waits for a transfer, however long it takes, unless it stops advancing.
+async fn while_advancing<T>(advanced: &Notify, transfer: impl Future<Output = T>) -> Result<T, String> {
+    let stall = async { while tokio::time::timeout(SEND_STALLED, advanced.notified()).await.is_ok() {} };
+    tokio::select! {
+        result = transfer => Ok(result),
+        () = stall => Err(format!("the transfer made no progress for {} s", SEND_STALLED.as_secs())),
+    }
+}
+
 /// Hands a piece on. False if nobody wants it any more.
 fn push(pieces: &Sender<Bytes>, piece: Bytes) -> bool {
     pieces.blocking_send(piece).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_transfer_finishes_and_a_stalled_one_is_aborted() {
+        for (pause, finishes) in [(SEND_STALLED / 2, true), (SEND_STALLED * 2, false)] {
+            let advanced = Notify::new();
+            let transfer = async {
+                for _ in 0..100 {
+                    tokio::time::sleep(pause).await;
+                    advanced.notify_one();
+                }
+            };
+            assert_eq!(while_advancing(&advanced, transfer).await.is_ok(), finishes);
+        }
+    }
 }
