@@ -7,16 +7,18 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use chaos::{Load, SeededRng, register};
+use chaos::{Load, SeededRng, diagnosis, register};
 use rustix::process::Signal;
 use test_cluster::Member;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::testbed::Testbed;
+use crate::testbed::{Distortion, Testbed};
 use crate::{Result, operator};
 
 /// Longer than the permitted gap in service, so that a cluster which merely waits for the fault's end fails.
 const FAULT_LENGTH: Duration = Duration::from_secs(24);
+/// How much longer a fault lasts while `health` does not name it. An election of a scheduler restarts the detection.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Undisturbed time before each fault, for comparison in the chart.
 const BASELINE: Duration = Duration::from_secs(3);
 
@@ -89,10 +91,12 @@ pub async fn run(
             Member::Store(testbed.cluster.leader_store(rng.pick(&keys).expect("a register").as_bytes()).await)
         };
         let name = if kind == Kind::PowerLoss { "all members".to_owned() } else { victim.to_string() };
+        let store_id = operator::store_id(testbed, victim).await?;
         let (start, time) = (load.now(), humantime::format_rfc3339_seconds(SystemTime::now()));
         println!("{:>5} s  {time}  {}: {name}", start.as_secs(), kind.name());
-        let mut fault = Fault { testbed, victim, rng, notes: vec![format!("{name} at {time}")], is_unreported: false };
-        let result = fault.inject(kind).await;
+        let notes = vec![format!("{name} at {time}")];
+        let mut fault = Fault { testbed, kind, victim, store_id, rng, notes, misdiagnosis: None };
+        let result = fault.inject().await;
         load.record_fault(kind.name(), fault.notes.join("; "), start..load.now());
         injected.push(kind);
         let recovered = operator::wait_until_healthy(testbed).await;
@@ -106,37 +110,39 @@ pub async fn run(
 
 struct Fault<'a> {
     testbed: &'a mut Testbed,
+    kind: Kind,
     victim: Member,
+    /// `None` for a scheduler.
+    store_id: Option<u64>,
     rng: SeededRng,
     /// For the report.
     notes: Vec<String>,
-    /// Whether `tinykv-ctl health` listed no problem during the fault.
-    is_unreported: bool,
+    /// What was wrong with the last output of `tinykv-ctl health` during the fault.
+    misdiagnosis: Option<String>,
 }
 
 impl Fault<'_> {
     /// Starts the fault and ends it. Members may be left stopped.
-    async fn inject(&mut self, kind: Kind) -> Result<()> {
-        match kind {
+    async fn inject(&mut self) -> Result<()> {
+        match self.kind {
             Kind::Kill => {
                 self.testbed.kill(self.victim);
-                self.endure().await;
+                self.endure(self.absence()).await;
             }
             Kind::Pause => {
                 self.testbed.signal(self.victim, Signal::STOP);
-                self.endure().await;
+                self.endure(self.absence()).await;
                 self.testbed.signal(self.victim, Signal::CONT);
             }
             Kind::Partition => self.partition().await,
-            Kind::SlowDisk => {
-                let delay_ms = self.rng.within(250..=500) as i64;
-                self.notes.push(format!("syncs take {delay_ms} ms"));
-                self.distort(delay_ms, 0).await?;
+            Kind::SlowDisk => self.slow_down().await?,
+            Kind::HungDisk => {
+                self.distort(Distortion { sync_delay_ms: i64::MAX, ..Default::default() }, &["hung-disk"]).await?
             }
-            Kind::HungDisk => self.distort(i64::MAX, 0).await?,
             Kind::FullDisk => {
                 let filler = self.testbed.disk(self.victim)?.fill()?;
-                self.endure().await;
+                // A scheduler notices only when a write fails, and its log has preallocated space.
+                self.endure(if self.store_id.is_some() { &["low-disk"] } else { &[] }).await;
                 drop(filler);
                 self.permit_exit();
             }
@@ -144,25 +150,64 @@ impl Fault<'_> {
             Kind::ClockJump => {
                 let hours = if self.rng.chance(500) { 2 } else { -2 };
                 self.notes.push(format!("{hours:+} hours"));
-                self.distort(0, hours * 3600).await?;
+                let distortion = Distortion { clock_offset_seconds: hours * 3600, ..Default::default() };
+                self.distort(distortion, &["clock-offset"]).await?;
             }
             Kind::PowerLoss => self.cut_power()?,
         }
-        // The other faults may have had no effect on this victim, or may already be repaired.
-        if self.is_unreported && matches!(kind, Kind::Kill | Kind::Pause | Kind::HungDisk | Kind::ClockJump) {
-            return Err("`health` listed no problem".into());
-        }
-        Ok(())
+        self.misdiagnosis.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Lets the fault last, and notes what an operator sees at its end.
-    async fn endure(&mut self) {
+    /// The kind of problem of a victim that does not respond.
+    fn absence(&self) -> &'static [&'static str] {
+        if self.store_id.is_some() { &["store-disconnected"] } else { &["scheduler-unreachable"] }
+    }
+
+    /// Lets the fault last. `health` must then work, and report one of `kinds`, if there are any, for the victim.
+    async fn endure(&mut self, kinds: &[&str]) {
         sleep(FAULT_LENGTH).await;
-        if self.testbed.has_health_commands {
-            let problems = operator::problems(self.testbed).await.unwrap_or_else(|error| vec![error.to_string()]);
-            self.is_unreported = problems.is_empty();
-            self.notes.push(format!("health: {}", if problems.is_empty() { "ok".into() } else { problems.join(", ") }));
+        if !self.testbed.has_health_commands {
+            return;
         }
+        let deadline = Instant::now() + DIAGNOSIS_TIMEOUT;
+        let mut verdict = self.diagnose(kinds).await;
+        self.notes.extend(verdict.as_ref().err().map(|error| format!("at first, {error}")));
+        while verdict.is_err() && Instant::now() < deadline {
+            sleep(Duration::from_secs(1)).await;
+            verdict = self.diagnose(kinds).await;
+        }
+        match verdict {
+            Ok(summary) => self.notes.push(format!("health: {summary}")),
+            Err(error) => self.misdiagnosis = Some(error),
+        }
+    }
+
+    async fn diagnose(&mut self, kinds: &[&str]) -> Result<String, String> {
+        if matches!(self.kind, Kind::FullDisk | Kind::FlippedByte) {
+            self.permit_exit();
+        }
+        let kinds = if self.testbed.cluster.process_of(self.victim).is_some() { kinds } else { self.absence() };
+        let member = self.store_id.map_or_else(|| self.victim.to_string(), |id| format!("store {id}"));
+        let problems = operator::problems(self.testbed).await.map_err(|error| error.to_string())?;
+        diagnosis::check(&problems, kinds, &member)
+    }
+
+    /// Shorter delays and rarer stalls are reported only in comparison with the other disks, which the load slows too.
+    async fn slow_down(&mut self) -> Result<()> {
+        let (delay_ms, period_ms, is_named) = if self.rng.chance(333) {
+            let (stall_ms, gap_ms) = (self.rng.within(200..=4_000), self.rng.within(500..=4_000));
+            self.notes.push(format!("the disk stalls for {stall_ms} ms of every {}", stall_ms + gap_ms));
+            (stall_ms, stall_ms + gap_ms, stall_ms >= gap_ms.max(2_000))
+        } else {
+            // Squaring puts half of the delays below 500 ms, where the thresholds are.
+            let delay_ms = self.rng.within(1..=2_000).pow(2).div_ceil(2_000);
+            self.notes.push(format!("syncs take {delay_ms} ms"));
+            (delay_ms, 0, delay_ms >= 500)
+        };
+        let distortion =
+            Distortion { sync_delay_ms: delay_ms as i64, stall_period_ms: period_ms as i64, ..Default::default() };
+        // One write may need several syncs, and so count as hung.
+        self.distort(distortion, if is_named { &["slow-disk", "hung-disk"] } else { &[] }).await
     }
 
     /// A member may exit with an error if its disk fails.
@@ -174,10 +219,10 @@ impl Fault<'_> {
         }
     }
 
-    async fn distort(&mut self, sync_delay_ms: i64, clock_offset_seconds: i64) -> Result<()> {
-        self.testbed.distort(self.victim, sync_delay_ms, clock_offset_seconds)?;
-        self.endure().await;
-        self.testbed.distort(self.victim, 0, 0)
+    async fn distort(&mut self, distortion: Distortion, kinds: &[&str]) -> Result<()> {
+        self.testbed.distort(self.victim, distortion)?;
+        self.endure(kinds).await;
+        self.testbed.distort(self.victim, Distortion::default())
     }
 
     /// Clients still reach the victim, which gives it the chance to serve stale data.
@@ -189,22 +234,28 @@ impl Fault<'_> {
         others.retain(|&other| other != self.victim && is_cut(other));
         self.notes.push(format!("cut off from all {name}"));
         self.testbed.cluster.partition(self.victim, &others);
-        self.endure().await;
+        let kinds = match self.victim {
+            _ if from_schedulers => self.absence(),
+            Member::Store(_) => &["link-broken"],
+            // It becomes a follower, which stores do not need.
+            Member::Scheduler(_) => &[],
+        };
+        self.endure(kinds).await;
         self.testbed.cluster.partition(self.victim, &[]);
     }
 
     async fn corrupt(&mut self) -> Result<()> {
-        let store_id = operator::store_id(self.testbed, self.victim).await?;
         self.testbed.kill(self.victim);
         if let Ok(disk) = self.testbed.disk(self.victim) {
             disk.lose_power()?;
         }
         self.notes.push(flip_byte(&self.testbed.cluster.directory_of(self.victim), &mut self.rng)?);
         self.testbed.cluster.restart(self.victim);
-        self.endure().await;
+        // The byte may never be read, or its replica may already be replaced.
+        self.endure(&[]).await;
         self.permit_exit();
         // Corruption that no read has met yet would otherwise add to later faults.
-        operator::retire(self.testbed, self.victim, store_id).await?;
+        operator::retire(self.testbed, self.victim, self.store_id).await?;
         self.notes.push("then replaced".to_owned());
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
+use chaos::diagnosis::Problem;
 use serde_json::Value;
 use test_cluster::{Member, TIMEOUT, rpc, status};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,12 +16,17 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// A disk that has been slow repeatedly is reported for up to ten more minutes.
 const PROBATION_TIMEOUT: Duration = Duration::from_secs(660);
 
-/// The kinds of problems that `tinykv-ctl health` lists.
-pub async fn problems(testbed: &Testbed) -> Result<Vec<String>> {
+/// The problems that `tinykv-ctl health` lists. A member is "store ID", or the name of a scheduler.
+pub async fn problems(testbed: &Testbed) -> Result<Vec<Problem>> {
     let output = testbed.tools.ctl(&["--json", "health"]).await.unwrap_or_else(|output| output.to_string());
     let list = serde_json::Deserializer::from_str(&output).into_iter::<Vec<Value>>().next().and_then(Result::ok);
     let list = list.ok_or_else(|| format!("`health` printed no list: {output}"))?;
-    Ok(list.iter().map(|problem| problem["kind"].as_str().unwrap_or("no kind").to_owned()).collect())
+    let parse = |problem: &Value| {
+        let (kind, subject) = (problem["kind"].as_str().ok_or("a problem without a kind")?, &problem["subject"]);
+        let store = subject["store"].as_u64().map(|id| format!("store {id}"));
+        Ok(Problem::new(kind, store.as_deref().or(subject["scheduler"].as_str()).unwrap_or_default()))
+    };
+    list.iter().map(parse).collect()
 }
 
 /// Restarts stopped members, and waits until the cluster can survive the next fault.
@@ -36,7 +42,7 @@ async fn wait_for_health(testbed: &mut Testbed, timeout: Duration, tolerated: &[
             testbed.cluster.probe_ready(member).await?;
         }
         rpc::all_regions_serve(&rpc::leading(testbed.cluster.scheduler_addrs()).await?, 3).await?;
-        if testbed.has_health_commands && problems(testbed).await?.iter().any(|kind| !tolerated.contains(&&**kind)) {
+        if testbed.has_health_commands && problems(testbed).await?.iter().any(|it| !tolerated.contains(&&*it.kind)) {
             return Err(testbed.tools.ctl(&["health"]).await?.into());
         }
         Ok(())

@@ -29,6 +29,14 @@ split-check-interval = "1s"
 log-gc-count-limit = 200
 "#;
 
+/// The settings of the preloaded library.
+#[derive(Clone, Copy, Default)]
+pub struct Distortion {
+    pub sync_delay_ms: i64,
+    pub stall_period_ms: i64,
+    pub clock_offset_seconds: i64,
+}
+
 pub struct Testbed {
     /// Or why there are none. Declared first, so that they are unmounted before the cluster deletes its directory.
     disks: Result<BTreeMap<Member, Disk>, String>,
@@ -59,7 +67,7 @@ impl Testbed {
         for member in testbed.cluster.members() {
             let path = testbed.preload_settings(member);
             File::create(testbed.cluster.log_of(member))?;
-            testbed.distort(member, 0, 0)?;
+            testbed.distort(member, Distortion::default())?;
             testbed.cluster.set_env(member, "TINYKV_CHAOS_SETTINGS", path);
             testbed.cluster.set_env(member, "LD_PRELOAD", settings.preload.clone());
         }
@@ -76,10 +84,11 @@ impl Testbed {
     }
 
     /// Changes the settings of a member's preloaded library.
-    pub fn distort(&self, member: Member, sync_delay_ms: i64, clock_offset_seconds: i64) -> Result<()> {
+    pub fn distort(&self, member: Member, distortion: Distortion) -> Result<()> {
+        let settings = [distortion.sync_delay_ms, distortion.stall_period_ms, distortion.clock_offset_seconds];
         // The member has mapped the file, and would crash if it were truncated.
         let mut file = File::options().write(true).create(true).truncate(false).open(self.preload_settings(member))?;
-        Ok(file.write_all([sync_delay_ms, clock_offset_seconds].map(i64::to_ne_bytes).as_flattened())?)
+        Ok(file.write_all(settings.map(i64::to_ne_bytes).as_flattened())?)
     }
 
     /// Fails if a running member ignores the library, since its faults would then silently have no effect.

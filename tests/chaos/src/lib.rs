@@ -7,6 +7,7 @@
 //! Invariant: a run passes only on evidence. Each workload must succeed again after the last fault.
 
 pub mod bank;
+pub mod diagnosis;
 mod feed;
 mod load;
 mod page;

@@ -190,6 +190,10 @@ impl Cluster {
             Some((_, behind)) => args.extend([behind.clone(), "--advertise-addr".to_owned(), addr.clone()]),
             None => args.push(addr.clone()),
         }
+        if self.schedulers[number].proxy.is_some() {
+            // Health identifies a faulty scheduler by its name.
+            args.extend(["--name".to_owned(), scheduler_name(number)]);
+        }
         args.extend(self.scheduler_args.clone());
         if number > 0 {
             args.extend(["--join".to_owned(), self.schedulers[0].addr.clone()]);

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 #[repr(C)]
 struct Settings {
     sync_delay_ms: AtomicI64,
+    /// If positive, the disk instead stalls for the first `sync_delay_ms` of each such period.
+    stall_period_ms: AtomicI64,
     clock_offset_seconds: AtomicI64,
 }
 
@@ -31,10 +33,15 @@ static SETTINGS: LazyLock<&Settings> = LazyLock::new(|| {
 });
 
 fn delayed_sync(system_call: c_long, file: c_int) -> c_int {
+    static FIRST_SYNC: LazyLock<Instant> = LazyLock::new(Instant::now);
     let started = Instant::now();
+    let elapsed_ms = || match SETTINGS.stall_period_ms.load(Relaxed) {
+        period_ms @ 1.. => FIRST_SYNC.elapsed().as_millis() as i64 % period_ms,
+        _ => started.elapsed().as_millis() as i64,
+    };
     // The delay is read again and again, so that a hung sync returns when the fault ends.
-    while (started.elapsed().as_millis() as i64) < SETTINGS.sync_delay_ms.load(Relaxed) {
-        std::thread::sleep(Duration::from_millis(10));
+    while elapsed_ms() < SETTINGS.sync_delay_ms.load(Relaxed) {
+        std::thread::sleep(Duration::from_millis(2));
     }
     // SAFETY: both sync calls take only a file descriptor.
     unsafe { libc::syscall(system_call, file) as c_int }
