@@ -4,7 +4,8 @@ use proto::operatorpb::Schedule;
 use proto::pdpb::RegionHeartbeatResponse;
 use storage::Engine;
 
-use crate::state::placement::view::{Veto, View};
+use crate::state::placement::veto::Veto;
+use crate::state::placement::view::View;
 use crate::state::records::Records;
 use crate::state::{Admission, Cluster, Decision, Error, Operator, OperatorKind, RegionInfo, RegionTree, Result, Step};
 
@@ -63,7 +64,21 @@ pub(crate) fn store_veto<E: Engine>(_: &Cluster<E>, _: u64) -> Option<&'static V
     None
 }
 
-pub(crate) fn before_round<E: Engine>(_: &mut Cluster<E>, _: u64) {}
+pub(crate) fn is_on_probation(_: &Extensions, _: u64) -> bool {
+    false
+}
+
+pub(crate) fn failed_attempts(_: &Extensions, _: u64, _: u64) -> u32 {
+    0
+}
+
+pub(crate) fn is_blocked(_: &Extensions, _: u64, _: OperatorKind) -> bool {
+    false
+}
+
+pub(crate) fn before_round<E: Engine>(_: &mut Cluster<E>, _: u64) -> Vec<Decision> {
+    Vec::new()
+}
 
 pub(crate) fn after_round<E: Engine>(_: &mut Cluster<E>, _: &[u64]) {}
 

@@ -105,7 +105,8 @@ impl<E: Engine> Cluster<E> {
                 Some(veto) => veto.remedy.to_owned(),
                 None => format!("tinykv-ctl store leaders {store_id} balanced"),
             };
-            let _ = write!(text, "; it {} (to change that: {remedy})", store.leadership_text());
+            let effect = if store.leader_veto.is_some() { ", so placement avoids it" } else { "" };
+            let _ = write!(text, "; it {}{effect} (to change that: {remedy})", store.leadership_text());
         }
         if let Some(waiting) = (!view.may_hold(store_id)).then(|| self.first_stuck(&view, store_id)).flatten() {
             let _ = write!(text, ". {waiting}");

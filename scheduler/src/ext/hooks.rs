@@ -6,7 +6,8 @@ use proto::pdpb::RegionHeartbeatResponse;
 use storage::Engine;
 
 use super::{Extensions, majority_loss, scatter};
-use crate::state::placement::view::{Veto, View};
+use crate::state::placement::veto::Veto;
+use crate::state::placement::view::View;
 use crate::state::{Admission, Cluster, Decision, Error, Operator, OperatorKind, RegionInfo, Result, Step};
 
 // Stores and heartbeats.
@@ -95,12 +96,29 @@ pub(crate) fn on_dispatch_changed<E: Engine>(
 
 /// May keep new leaders and replicas off a store.
 pub(crate) fn store_veto<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> Option<&'static Veto> {
-    cluster.disk_veto(store_id)
+    let vetoes = [cluster.ext.stalls.veto(store_id), cluster.network_veto(store_id), cluster.disk_veto(store_id)];
+    vetoes.into_iter().flatten().max_by_key(|veto| veto.fitness)
 }
 
-/// A scheduling round begins.
-pub(crate) fn before_round<E: Engine>(cluster: &mut Cluster<E>, now_ms: u64) {
+/// Whether repair should still avoid a store whose veto has ended, while balancing tests it.
+pub(crate) fn is_on_probation(ext: &Extensions, store_id: u64) -> bool {
+    ext.stalls.of_store(store_id).is_some()
+}
+
+/// How often the region's current repair has failed to add a replica on this store.
+pub(crate) fn failed_attempts(ext: &Extensions, region_id: u64, store_id: u64) -> u32 {
+    ext.stalls.failed_attempts(region_id, store_id)
+}
+
+/// Whether a region's operator is stuck, and must not keep others from its target store.
+pub(crate) fn is_blocked(ext: &Extensions, region_id: u64, kind: OperatorKind) -> bool {
+    ext.stalls.is_blocked(region_id, kind)
+}
+
+/// A scheduling round begins. Returns the operators that this has started.
+pub(crate) fn before_round<E: Engine>(cluster: &mut Cluster<E>, now_ms: u64) -> Vec<Decision> {
     cluster.ext.scatter.expire(now_ms);
+    cluster.handle_stalls(now_ms)
 }
 
 /// A round has made its decisions. `finished` is the result of [`before_balance`].

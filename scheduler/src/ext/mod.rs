@@ -21,6 +21,7 @@
 //! | `scatter` | spreads a group of regions over all stores |
 //! | `slow_disks` | keeps leaders off slow disks |
 //! | `split_at` | splits at a client's keys |
+//! | `stalls` | retries replica moves that make no progress |
 
 pub mod clocks;
 pub mod corruption;
@@ -39,6 +40,7 @@ pub mod recovery;
 mod scatter;
 mod slow_disks;
 pub mod split_at;
+mod stalls;
 
 use proto::operatorpb::Schedule;
 use storage::Engine;
@@ -54,6 +56,7 @@ pub(crate) struct Extensions {
     monitor: health::Monitor,
     safe_points: gc::SafePoints,
     scatter: scatter::Scatter,
+    stalls: stalls::Stalls,
     merges: merge::Merges,
 }
 
@@ -67,6 +70,7 @@ impl Extensions {
             monitor: health::Monitor::new(regions),
             safe_points: gc::SafePoints::load(records)?,
             scatter: scatter::Scatter::default(),
+            stalls: stalls::Stalls::default(),
             merges: merge::Merges::load(records, schedule)?,
         })
     }

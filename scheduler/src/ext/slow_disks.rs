@@ -8,16 +8,16 @@ use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
 
 use super::health::{HealthProblem, Kind, Severity, Subject};
-use crate::state::placement::view::Veto;
+use crate::state::placement::veto::{Fitness, Veto};
 use crate::state::{Cluster, StoreInfo};
 
 const SLOW: Veto = Veto {
-    leaders: "has a slow or hung disk and gets no leaders",
-    replicas: None,
-    transfer_error: "the target store's disk is slow or hung",
+    reason: "has a slow disk",
     remedy: "repair the disk",
+    fitness: Fitness::Slow,
+    transfer_error: Some("the target store's disk is slow or hung"),
 };
-const HUNG: Veto = Veto { replicas: Some("has a hung disk"), ..SLOW };
+const HUNG: Veto = Veto { reason: "has a hung disk", fitness: Fitness::Unfit, ..SLOW };
 
 impl<E: Engine> Cluster<E> {
     /// The condition of a store's disk; healthy if it is unknown.

@@ -23,6 +23,8 @@ pub(super) const DISCONNECT_MS: u64 = 30_000;
 const MISSED_HEARTBEATS: u64 = 3;
 /// The cap on the heartbeat interval that a store declares.
 const MAX_HEARTBEAT_INTERVAL_MS: u64 = 60 * 60 * 1000;
+/// The most heartbeats for which balancing avoids a store that keeps missing leader transfers.
+const MAX_TRANSFER_BACKOFF: u32 = 16;
 
 /// A store's registration and last heartbeat.
 #[derive(Debug, Clone, PartialEq)]
@@ -37,12 +39,18 @@ pub struct StoreInfo {
     has_stopped: bool,
     /// Another store has been started at its address.
     has_moved: bool,
+    /// Since its last heartbeat, it has tried to start at another address.
+    is_moving: bool,
     /// Its downtime; see [`StoreRegistry::advance_downtimes`].
     silent_ms: u64,
     /// The downtime on disk; see [`super::downtime`].
     persisted_downtime_ms: u64,
     /// A leader transfer to it has timed out, and it has sent no heartbeat since.
     missed_transfer: bool,
+    /// The heartbeats until balancing tries another transfer to it, each of which blocks a region's writes.
+    transfer_backoff: u32,
+    /// The initial value of that backoff, which doubles until a transfer succeeds.
+    last_transfer_backoff: u32,
 }
 
 impl StoreInfo {
@@ -54,9 +62,12 @@ impl StoreInfo {
             last_heartbeat_ms,
             has_stopped: false,
             has_moved: false,
+            is_moving: false,
             silent_ms: 0,
             persisted_downtime_ms: 0,
             missed_transfer: false,
+            transfer_backoff: 0,
+            last_transfer_backoff: 0,
         }
     }
 
@@ -70,7 +81,7 @@ impl StoreInfo {
         self.stats.as_ref().map(|stats| &stats.damaged_regions_id[..]).unwrap_or_default()
     }
 
-    fn heartbeat_interval_ms(&self) -> u64 {
+    pub(crate) fn heartbeat_interval_ms(&self) -> u64 {
         self.meta.report_every_ms.min(MAX_HEARTBEAT_INTERVAL_MS)
     }
 
@@ -106,6 +117,23 @@ impl StoreInfo {
     /// Whether it is a suitable target for a leader transfer.
     pub(crate) fn may_lead(&self) -> bool {
         !self.is_disconnected() && !self.missed_transfer
+    }
+
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.has_stopped
+    }
+
+    pub(crate) fn has_missed_transfer(&self) -> bool {
+        self.missed_transfer
+    }
+
+    pub(crate) fn is_in_transfer_backoff(&self) -> bool {
+        self.transfer_backoff > 0
+    }
+
+    /// Whether an incoming snapshot advanced between its last two heartbeats. Earlier releases do not report that.
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        !self.is_disconnected() && self.stats.as_ref().is_some_and(|stats| stats.receiving_snap_count > 0)
     }
 
     /// The downtime after which it is down. A long heartbeat interval extends it.
@@ -190,12 +218,18 @@ impl StoreRegistry {
     /// Checks that no other process runs as this store.
     pub(crate) fn admit_start(&mut self, store: &Store, now_ms: u64) -> Result<()> {
         let is_in_grace_period = self.is_in_grace_period(now_ms);
-        let Some(known) = self.stores.get(&store.id) else { return Ok(()) };
         let may_report_yet = |store: &StoreInfo| !store.has_stopped && store.last_heartbeat_ms.is_none();
         let may_run =
             |store: &StoreInfo| store.has_recent_heartbeat(now_ms) || (is_in_grace_period && may_report_yet(store));
+        let Some(known) = self.stores.get_mut(&store.id) else {
+            // A new store waits for the same verdict as the store that is leaving its address.
+            let is_leaving =
+                |other: &&StoreInfo| other.is_moving && other.meta.address == store.address && may_run(other);
+            return self.stores.values().find(is_leaving).map_or(Ok(()), |other| Err(other.runs()));
+        };
         let is_elsewhere = known.is_other_incarnation(store.incarnation) && known.meta.address != store.address;
         if is_elsewhere && may_run(known) {
+            known.is_moving = true;
             return Err(known.runs());
         }
         // Two stores may have swapped addresses. Without this, each would wait for the other to move.
@@ -255,6 +289,17 @@ impl StoreRegistry {
     pub(crate) fn mark_missed_transfer(&mut self, store_id: u64) {
         if let Some(store) = self.stores.get_mut(&store_id) {
             store.missed_transfer = true;
+            if store.transfer_backoff == 0 {
+                store.last_transfer_backoff = (2 * store.last_transfer_backoff).clamp(1, MAX_TRANSFER_BACKOFF);
+                store.transfer_backoff = store.last_transfer_backoff;
+            }
+        }
+    }
+
+    /// Records that a leader transfer to this store has succeeded.
+    pub(crate) fn end_transfer_backoff(&mut self, store_id: u64) {
+        if let Some(store) = self.stores.get_mut(&store_id) {
+            (store.transfer_backoff, store.last_transfer_backoff) = (0, 0);
         }
     }
 
@@ -268,7 +313,7 @@ impl StoreRegistry {
     /// Records that a store has just started.
     pub(crate) fn on_start(&mut self, store_id: u64, now_ms: u64) {
         if let Some(store) = self.stores.get_mut(&store_id) {
-            (store.silent_ms, store.missed_transfer) = (0, false);
+            (store.silent_ms, store.missed_transfer, store.is_moving) = (0, false, false);
             (store.last_heartbeat_ms, store.has_stopped, store.has_moved) = (Some(now_ms), false, false);
         }
     }
@@ -320,7 +365,8 @@ impl StoreRegistry {
         if let Some(store) = self.stores.get_mut(&stats.store_id) {
             // After a graceful shutdown, the store may restart at another address at once.
             (store.last_heartbeat_ms, store.has_stopped) = (Some(now_ms), stats.is_stopping);
-            (store.silent_ms, store.missed_transfer) = (0, false);
+            (store.silent_ms, store.missed_transfer, store.is_moving) = (0, false, false);
+            store.transfer_backoff = store.transfer_backoff.saturating_sub(1);
             store.stats = Some(without_lists(stats));
         }
         Ok(())

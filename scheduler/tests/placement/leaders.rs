@@ -80,7 +80,7 @@ fn a_store_with_a_slow_or_hung_disk_is_named_and_gets_no_leaders() {
     assert_eq!(report(&mut park, DiskCondition::Hung), [(Kind::HungDisk, Subject::Store(4))]);
     assert_eq!(park.loads()[&4].0, 0, "a hung disk gets no replicas either");
     assert_eq!(report(&mut park, DiskCondition::Slow), [(Kind::SlowDisk, Subject::Store(4))]);
-    assert!(park.loads()[&4].0 > 0 && led(&park)[3] == 0, "{:?}", park.loads());
+    assert_eq!(park.loads()[&4], (0, 0), "balancing avoids a slow disk");
     assert_eq!(report(&mut park, DiskCondition::Healthy), []);
     assert!(led(&park)[3] > 0);
 }

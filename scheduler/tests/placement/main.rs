@@ -2,9 +2,11 @@
 //!
 //! No socket and no clock: the cluster is the state machine with regions whose leaders obey (`obedient.rs`).
 
+mod advice;
 mod any_order;
 mod availability;
 mod clients;
+mod faulty;
 mod health;
 mod leaders;
 mod merges;
@@ -15,4 +17,5 @@ mod project3c_balance;
 mod project3c_heartbeats;
 mod repair;
 mod sizes;
+mod stalls;
 mod words;

@@ -210,6 +210,11 @@ impl<E: Engine> Cluster<E> {
         self.ext.features.links.broken()
     }
 
+    /// Whether `receiver` misses Raft messages from `sender`; `None` if it has sent no report.
+    pub(crate) fn is_unheard(&self, receiver: u64, sender: u64) -> Option<bool> {
+        self.ext.features.links.is_unheard(receiver, sender)
+    }
+
     fn store_format(&self, store_id: u64) -> u32 {
         self.ext.features.reports.get(&store_id).map_or(format::FIRST, |report| report.format)
     }

@@ -4,10 +4,12 @@
 //! one line there.
 //!
 //! Owner: the [`Cluster`], in memory only. Invariants: the list decides nothing, a region that has not served for 30
-//! seconds is in it, and a problem disappears with its fault.
+//! seconds is in it, a problem disappears with its fault, and no remedy contradicts another fact that is known here.
 
+mod cautions;
 mod labels;
 mod monitor;
+mod network;
 mod problem;
 mod regions;
 pub(crate) mod stores;
@@ -56,6 +58,7 @@ impl<E: Engine> Cluster<E> {
         problems.extend(self.clock_problems());
         problems.extend(self.slow_disk_problems());
         problems.extend(observed.restore_markers.iter().map(|(key, value)| unfinished_restore(key, value)));
+        self.add_cautions(&mut problems);
         problems.sort_by_key(|problem| Reverse(problem.severity));
         problems
     }

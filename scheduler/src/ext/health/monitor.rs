@@ -6,7 +6,7 @@
 //! Owner: the [`Cluster`], in memory. Invariant: time passes only in ticks, so neither a clock jump nor a suspended
 //! machine makes a store or a region look dead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
@@ -58,12 +58,21 @@ pub(crate) struct Monitor {
     /// Since when each region has had a symptom; 0 if it has not served since the state was loaded.
     suspects: BTreeMap<u64, u64>,
     next_region: u64,
+    /// When a store that is not removed was last seen to be silent.
+    last_absence_ms: u64,
+    /// The stores to which the last tick attributed broken links.
+    pub(super) badly_linked: BTreeSet<u64>,
     pub(super) observations: Observations,
 }
 
 impl Monitor {
     pub(crate) fn new(regions: &RegionTree) -> Self {
         Self { suspects: regions.iter().map(|region| (region.id(), 0)).collect(), ..Self::default() }
+    }
+
+    /// How long a region has been waiting to resume after a majority loss, with all remaining stores running.
+    pub(super) fn recovery_ms(&self, region_id: u64) -> u64 {
+        self.suspects.get(&region_id).map_or(0, |since_ms| self.now_ms - self.last_absence_ms.max(*since_ms))
     }
 
     /// The regions that had a symptom when a tick last visited them.
@@ -105,6 +114,10 @@ impl<E: Engine> Cluster<E> {
             contact.age_ms = if contact.has_new_heartbeat(store) { 0 } else { contact.age_ms + TICK_MS };
             contact.heartbeat_ms = store.last_heartbeat_ms;
         }
+        if self.stores.iter().any(|store| !store.is_tombstone() && !self.is_reporting(store.meta.id)) {
+            self.ext.monitor.last_absence_ms = self.ext.monitor.now_ms;
+        }
+        self.ext.monitor.badly_linked = self.attribute_links().into_keys().collect();
         let mut regions = self.regions.from_id(self.ext.monitor.next_region);
         for region in regions.by_ref().take(REGIONS_PER_TICK) {
             if self.symptom(region).is_some() {

@@ -41,7 +41,7 @@ kinds! {
     StoreDown "store-down" "A store has been silent for so long that its replicas are rebuilt.",
     StoreRemoving "store-removing" "A store is being removed.",
     StoreUnregistered "store-unregistered" "An unknown store holds replicas.",
-    LinkBroken "link-broken" "A store's Raft messages do not reach other stores.",
+    LinkBroken "link-broken" "Raft messages to or from a running store do not arrive.",
     LowDisk "low-disk" "A store has little free space.",
     SlowDisk "slow-disk" "A disk is much slower than the others.",
     HungDisk "hung-disk" "A disk does not complete writes.",
@@ -60,6 +60,9 @@ kinds! {
     RegionUnderReplicated "region-under-replicated" "Replicas are missing, and no store can take them.",
     RegionRepairing "region-repairing" "Replicas are to be added, moved or removed.",
     RegionOversized "region-oversized" "Regions above the size limit cannot be split.",
+
+    RepairStalled "repair-stalled" "A repair makes no progress.",
+    StoreStalled "store-stalled" "A store runs, but completes no new replica or no heartbeat.",
 }
 
 impl Kind {

@@ -4,27 +4,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::healthpb::DiskCondition;
 use storage::Engine;
 
 use crate::ext::health::Severity::{Critical, Notice, Warning};
 use crate::ext::health::{HealthProblem, Kind, Subject, Symptom};
 use crate::state::error::{counted, stores_text};
 use crate::state::placement::repair::{Obstacle, Verdict, check};
+use crate::state::placement::veto::Fitness;
 use crate::state::placement::view::{Health, View};
-use crate::state::{Cluster, RegionInfo};
+use crate::state::{Cluster, OperatorKind, RegionInfo};
 
 /// The regions that a sentence names.
 const NAMED: usize = 5;
+/// The survivors of a majority loss resume within two minutes, if they can.
+const RECOVERY_MS: u64 = 5 * 60 * 1000;
 
 /// A region's worst problem, in the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Diagnosis {
     Lost,
     NoQuorum,
+    NotRecovering,
     Recovering,
     Corrupted,
     Observed(Symptom),
     NoTarget,
+    Stalled,
     Repairing,
 }
 
@@ -48,11 +54,11 @@ impl<E: Engine> Cluster<E> {
         let is_corrupted = |id| self.stores.get(id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()));
         if view.is_majority_removed(region) {
             Some(if region.leader.is_some_and(|leader| self.is_reporting(leader.store_id)) {
-                observed.unwrap_or(Diagnosis::Repairing)
+                observed.unwrap_or_else(|| self.diagnose_repair(view, region))
             } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Tombstone) {
                 Diagnosis::Lost
             } else if self.awaited_stores(view, region).is_empty() {
-                Diagnosis::Recovering
+                if self.may_recover(region) { Diagnosis::Recovering } else { Diagnosis::NotRecovering }
             } else {
                 Diagnosis::NoQuorum
             })
@@ -63,10 +69,99 @@ impl<E: Engine> Cluster<E> {
         } else {
             observed.or_else(|| match check(view, region) {
                 Verdict::Wait(Obstacle::NoTarget) => Some(Diagnosis::NoTarget),
-                Verdict::Wait(_) | Verdict::Repair(..) => Some(Diagnosis::Repairing),
+                Verdict::Wait(_) | Verdict::Repair(..) => Some(self.diagnose_repair(view, region)),
                 Verdict::Healthy => None,
             })
         }
+    }
+
+    fn diagnose_repair(&self, view: &View<'_>, region: &RegionInfo) -> Diagnosis {
+        if self.is_repair_stalled(view, region) { Diagnosis::Stalled } else { Diagnosis::Repairing }
+    }
+
+    pub(super) fn is_corrupted(&self, region: &RegionInfo, store_id: u64) -> bool {
+        self.stores.get(store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
+    }
+
+    /// Whether the region has no leader that could execute a repair.
+    pub(super) fn is_beyond_repair(&self, view: &View<'_>, region: &RegionInfo) -> bool {
+        self.diagnose(view, region).is_some_and(|diagnosis| {
+            diagnosis <= Diagnosis::Corrupted || diagnosis == Diagnosis::Observed(Symptom::NoLeader)
+        })
+    }
+
+    /// Whether the region needs a repair that has stopped, cannot start, or relies on a target that is known to be bad.
+    pub(super) fn is_repair_stalled(&self, view: &View<'_>, region: &RegionInfo) -> bool {
+        let target = match check(view, region) {
+            Verdict::Healthy | Verdict::Wait(Obstacle::NoTarget) => return false,
+            _ if !self.schedule.repair => return false,
+            _ if self.has_idle_operator(region) || view.lacks_quorum(region) => return true,
+            Verdict::Repair(..) if self.check_stores_reported().is_err() => return true,
+            Verdict::Repair(kind, _) => kind.added_store(),
+            Verdict::Wait(Obstacle::Limit(store_id)) => Some(store_id),
+            Verdict::Wait(_) => view.operator_of(region).and_then(OperatorKind::added_store),
+        };
+        match target {
+            Some(id) if self.stores.get(id).is_ok_and(|store| store.is_receiving_snapshot()) => false,
+            Some(id) if view.fitness(region, id) >= Fitness::Doubtful => true,
+            _ => self.ext.stalls.failed_targets(region.id()).next().is_some(),
+        }
+    }
+
+    /// Whether nothing suggests that the survivors of a majority loss cannot resume.
+    fn may_recover(&self, region: &RegionInfo) -> bool {
+        let mut survivors = region.meta.peers.iter().map(|peer| peer.store_id).filter(|id| !self.is_removed(*id));
+        self.ext.monitor.recovery_ms(region.id()) < RECOVERY_MS
+            && self.ext.monitor.badly_linked.is_empty()
+            && survivors.all(|id| !self.is_corrupted(region, id) && self.disk_condition(id) != DiskCondition::Hung)
+    }
+
+    /// The advice to declare `stores` lost, as far as other replicas would survive.
+    fn removal_advice(&self, stores: &BTreeSet<u64>, regions: &[&RegionInfo]) -> String {
+        let is_gone = |id: u64| stores.contains(&id) || self.is_removed(id);
+        let would_vanish = |region: &RegionInfo| region.meta.peers.iter().all(|peer| is_gone(peer.store_id));
+        if regions.iter().all(|region| would_vanish(region)) {
+            return "No other store has a replica, so keep their data. If all of it is lost, restore a backup."
+                .to_owned();
+        }
+        let held = stores.iter().flat_map(|id| self.regions.all_on_store(*id));
+        let doomed: BTreeSet<u64> = held.filter(|region| would_vanish(region)).map(RegionInfo::id).collect();
+        let caution = match doomed.is_empty() {
+            true => String::new(),
+            false => {
+                format!("Keep their data: they have the last replicas of {}. ", regions_text(&Vec::from_iter(doomed)))
+            }
+        };
+        format!("{caution}If a store is permanently lost: tinykv-ctl store remove ID --force --accept-loss")
+    }
+
+    fn quorum_remedy(&self, view: &View<'_>, regions: &[&RegionInfo]) -> String {
+        let awaited = BTreeSet::from_iter(regions.iter().flat_map(|region| self.awaited_stores(view, region)));
+        let (running, stopped): (BTreeSet<u64>, BTreeSet<u64>) = awaited.iter().partition(|id| self.is_running(**id));
+        let mut steps = Vec::new();
+        if !running.is_empty() {
+            steps.push(format!("Check the disk and the network of the running {}.", stores_text(running)));
+        }
+        if !stopped.is_empty() {
+            steps.push(format!("Restart {}.", stores_text(&stopped)));
+            steps.push(self.removal_advice(&stopped, regions));
+        }
+        steps.join(" ")
+    }
+
+    fn stall_remedy(&self, regions: &[&RegionInfo]) -> String {
+        let failed = BTreeSet::from_iter(regions.iter().flat_map(|it| self.ext.stalls.failed_targets(it.id())));
+        let advice = match self.check_stores_reported() {
+            Err(_) => "Start the stores that have not reported since the schedulers started".to_owned(),
+            Ok(()) if failed.is_empty() => {
+                "Resolve the stores' problems, and read the log of the region's leader".to_owned()
+            }
+            Ok(()) => format!(
+                "The scheduler tries every possible target in turn. Check {}, or add a store",
+                stores_text(failed)
+            ),
+        };
+        format!("{advice}. For details: tinykv-ctl scheduler why region {}", regions[0].id())
     }
 
     /// The silent stores that a region needs. After a majority loss, any store may hold its last committed entries.
@@ -95,17 +190,20 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionNoQuorum,
                 Critical,
                 "without a quorum: the affected keys cannot be read or written.",
-                &format!(
-                    "Restart {}. If a store is permanently lost: tinykv-ctl store remove ID --force --accept-loss",
-                    stores_text(BTreeSet::from_iter(regions.iter().flat_map(|it| self.awaited_stores(view, it))))
-                ),
+                &self.quorum_remedy(view, regions),
+            ),
+            Diagnosis::NotRecovering => problem(
+                Kind::RegionNoLeader,
+                Critical,
+                "with most replicas lost, and the surviving replicas have not resumed.",
+                "Resolve the problems of their stores, and read those stores' logs. If no survivor is intact, or they \
+                 missed a split, keep their data and restore a backup.",
             ),
             Diagnosis::Recovering => problem(
                 Kind::RegionRecovering,
                 Critical,
                 "with most replicas lost: the surviving replicas resume automatically within a few minutes.",
-                "If a region does not resume, start or remove every store that is down. If its surviving replicas \
-                 missed a split, its keys stay unavailable.",
+                "Keep all stores running. If a region's surviving replicas missed a split, its keys stay unavailable.",
             ),
             Diagnosis::Corrupted => problem(
                 Kind::RegionCorrupted,
@@ -138,7 +236,10 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionGap,
                 Critical,
                 "next to keys that belong to no known region: clients cannot reach those keys.",
-                "Start every store that is down, so that the missing regions elect leaders and report.",
+                match view.stores().all(|store| self.is_removed(store.id) || self.is_reporting(store.id)) {
+                    true => "All stores report, so read their logs for regions that cannot elect a leader.",
+                    false => "Start every store that is down, so that the missing regions elect leaders and report.",
+                },
             ),
             Diagnosis::Observed(Symptom::Unconfirmed) => problem(
                 Kind::RegionUnconfirmed,
@@ -150,7 +251,16 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionUnderReplicated,
                 Warning,
                 &format!("with fewer than {target}, and no store can take another one."),
-                "Add a store, or start those that are down.",
+                &format!(
+                    "Add a store, or restore one. For each store's obstacle: tinykv-ctl scheduler why region {}",
+                    regions[0].id()
+                ),
+            ),
+            Diagnosis::Stalled => problem(
+                Kind::RepairStalled,
+                Warning,
+                "awaiting a repair or move that makes no progress.",
+                &self.stall_remedy(regions),
             ),
             Diagnosis::Repairing => {
                 let (severity, remedy) = match self.schedule.repair {

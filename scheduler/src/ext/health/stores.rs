@@ -3,21 +3,22 @@
 //! It decides nothing. It consults [`crate::state::placement::repair`], so a remedy neither asks for what the scheduler
 //! does by itself nor promises what it cannot do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use proto::healthpb::DiskCondition;
 use storage::Engine;
 
 use super::regions::regions_text;
 use crate::ext::health::Severity::{Notice, Warning};
 use crate::ext::health::{HealthProblem, Kind, Subject};
-use crate::state::error::{counted, stores_text};
+use crate::state::error::counted;
 use crate::state::placement::view::{Health, View};
-use crate::state::{Cluster, StoreInfo};
+use crate::state::{Cluster, RegionInfo, StoreInfo};
 
 /// A store with less room gets no more replicas, and will soon refuse writes.
 const LITTLE_BYTES: u64 = 1 << 30;
 /// The regions of a store that are inspected to tell whether its replicas can be rebuilt.
-const SAMPLED_REGIONS: usize = 1_000;
+pub(super) const SAMPLED_REGIONS: usize = 1_000;
 pub(super) const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
 
 impl<E: Engine> Cluster<E> {
@@ -58,27 +59,9 @@ impl<E: Engine> Cluster<E> {
                 format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
             )
         }));
-        problems.extend(self.problems_of_links());
+        problems.extend(self.network_problems());
         problems.extend(self.problems_of_features());
         problems
-    }
-
-    fn problems_of_links(&self) -> Vec<HealthProblem> {
-        let mut receivers = BTreeMap::<u64, BTreeSet<u64>>::new();
-        for (to, from) in self.broken_links().filter(|(to, from)| self.is_reporting(*to) && self.is_reporting(*from)) {
-            receivers.entry(from).or_default().insert(to);
-        }
-        let problem = |(sender, receivers)| {
-            HealthProblem::new(
-                Kind::LinkBroken,
-                Warning,
-                Subject::Store(sender),
-                format!("Store {sender} is running, but its Raft messages do not reach {}.", stores_text(&receivers)),
-                "The stores' logs name the cause. Check the network and the certificates, and upgrade any store of \
-                 release 97be2a8.",
-            )
-        };
-        receivers.into_iter().map(problem).collect()
     }
 
     fn problems_of_features(&self) -> Vec<HealthProblem> {
@@ -121,8 +104,14 @@ impl<E: Engine> Cluster<E> {
         }
         // A region with a surplus peer already has the replacement.
         let mut unreplaced = regions().filter(|region| region.meta.peers.len() <= view.replicas);
-        if unreplaced.any(|region| view.best_target(region, Some(store_id)).is_none()) {
+        if unreplaced.any(|region| view.repair_target(region, Some(store_id)).is_none()) {
             return Some("No other store can take its replicas: to have them rebuilt, add a store.");
+        }
+        if regions().any(|region| self.is_repair_stalled(view, region)) {
+            return Some("Rebuilding its replicas makes no progress: resolve the other problems first.");
+        }
+        if !view.may_hold(store_id) && regions().any(|region| self.is_beyond_repair(view, region)) {
+            return Some("Replicas cannot be rebuilt elsewhere while their regions are unavailable.");
         }
         (!self.schedule.repair && regions().next().is_some()).then_some(REPAIR_IS_OFF)
     }
@@ -134,20 +123,29 @@ impl<E: Engine> Cluster<E> {
         let problem = |kind, severity, cause: String, remedy: &str| {
             Some(HealthProblem::new(kind, severity, Subject::Store(id), cause, remedy))
         };
+        let revive = || match self.is_running(id) {
+            true => "Other stores still hear it: check its network connection to the schedulers.",
+            false => "Restart it, and read its log if it exits.",
+        };
         match self.shown_health(view, id) {
             Health::Up | Health::Tombstone => None,
+            // Heartbeats wait for the disk, and health reports do not.
+            Health::Disconnected | Health::Down if self.store_health(id).is_some() && !store.has_stopped() => {
+                let silent = store.silent_ms() / 1000;
+                let cause = format!("Store {id} at {address} is running, but has sent no heartbeat for {silent} s.");
+                problem(Kind::StoreStalled, Warning, cause, "Check its disk and its log.")
+                    .filter(|_| self.disk_condition(id) != DiskCondition::Hung)
+            }
             Health::Disconnected => {
                 let silent = self.overdue_ms(store).unwrap_or_default().max(store.silent_ms()) / 1000;
                 let limit = store.down_timeout_ms(self.max_down_ms()) / 1000;
-                let cause = format!("Store {id} at {address} is disconnected. Its last heartbeat was {silent} s ago.");
+                let cause = match store.has_stopped() {
+                    true => format!("Store {id} at {address} is disconnected: it has shut down."),
+                    false => format!("Store {id} at {address} is disconnected. Its last heartbeat was {silent} s ago."),
+                };
                 let rebuild = format!("After {limit} s without a heartbeat, its replicas are rebuilt on other stores.");
                 let outlook = self.rebuild_obstacle(view, id).unwrap_or(&rebuild);
-                problem(
-                    Kind::StoreDisconnected,
-                    Warning,
-                    cause,
-                    &format!("Restart it, and read its log if it exits. {outlook}"),
-                )
+                problem(Kind::StoreDisconnected, Warning, cause, &format!("{} {outlook}", revive()))
             }
             Health::Down if regions == 0 => problem(
                 Kind::StoreDown,
@@ -161,10 +159,17 @@ impl<E: Engine> Cluster<E> {
                 let rebuild = "No action needed: the scheduler rebuilds them. If the store returns, it receives \
                                replicas again.";
                 match self.rebuild_obstacle(view, id) {
-                    Some(obstacle) => problem(Kind::StoreDown, Warning, cause, &format!("Restart it. {obstacle}")),
+                    Some(obstacle) => problem(Kind::StoreDown, Warning, cause, &format!("{} {obstacle}", revive())),
                     None => problem(Kind::StoreDown, Notice, cause, rebuild),
                 }
             }
+            // They may be the last copies of regions that the map lacks, so --force is no remedy.
+            Health::Offline if regions == 0 && store.stats.as_ref().is_some_and(|it| it.region_count > 0) => problem(
+                Kind::StoreRemoving,
+                Notice,
+                format!("Store {id} is being removed, and last reported replicas that no region lists."),
+                "It deletes them once their regions confirm that. If this lasts, restore the regions without a leader.",
+            ),
             Health::Offline if regions == 0 => problem(
                 Kind::StoreRemoving,
                 Notice,
@@ -185,16 +190,39 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
+    fn corruption_problem(&self, view: &View<'_>, store: &StoreInfo) -> Option<HealthProblem> {
+        let (id, corrupted) = (store.meta.id, store.corrupted_regions());
+        if corrupted.is_empty() || store.is_tombstone() {
+            return None;
+        }
+        let is_blocked = |region: &RegionInfo| {
+            let others = || region.voters().map(|peer| peer.store_id).filter(|other| *other != id);
+            let healthy = others().filter(|other| self.is_reporting(*other) && !self.is_corrupted(region, *other));
+            let can_start = 2 * healthy.count() > others().count() || view.repair_target(region, Some(id)).is_some();
+            !(can_start || view.is_busy(region))
+                || self.has_idle_operator(region)
+                || self.is_beyond_repair(view, region)
+        };
+        // A replacement starts with a heartbeat of the store.
+        let is_blocked =
+            !self.is_reporting(id) || corrupted.iter().filter_map(|id| self.regions.get(*id)).any(is_blocked);
+        let (severity, outlook, remedy) = match is_blocked {
+            true => (Warning, "cannot replace yet", "Resolve the other problems or add a store, and check this disk."),
+            false => (
+                Notice,
+                "is replacing",
+                "Check the store's disk: a disk that has corrupted data is likely to do so again.",
+            ),
+        };
+        let replicas = counted(corrupted.len(), "corrupted replica");
+        let cause = format!("Store {id} has {replicas}, which the scheduler {outlook}.");
+        Some(HealthProblem::new(Kind::ReplicaCorrupted, severity, Subject::Store(id), cause, remedy))
+    }
+
     fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<HealthProblem> {
         let id = store.meta.id;
         let mut problems = Vec::from_iter(self.state_problem(view, store));
-        let damaged = store.corrupted_regions().len();
-        if damaged > 0 && !store.is_tombstone() {
-            let cause =
-                format!("Store {id} has {}, which the scheduler is replacing.", counted(damaged, "corrupted replica"));
-            let remedy = "Check the store's disk: a disk that has corrupted data is likely to do so again.";
-            problems.push(HealthProblem::new(Kind::ReplicaCorrupted, Notice, Subject::Store(id), cause, remedy));
-        }
+        problems.extend(self.corruption_problem(view, store));
         let free = store.stats.as_ref().filter(|stats| stats.capacity > 0).map(|stats| stats.available);
         if let Some(free) = free.filter(|free| *free < LITTLE_BYTES && view.health(id) == Health::Up) {
             let cause = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);

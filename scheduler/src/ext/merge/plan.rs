@@ -110,9 +110,9 @@ fn align(view: &View<'_>, source: &RegionInfo, target: &RegionInfo, is_empty: bo
         return Some(Plan::Impossible(reason.to_owned()));
     }
     let (surplus, missing) = (stores_only_of(view, source, target), stores_only_of(view, target, source));
-    // These stores are up and take entries, so only their spare space is in question. An empty source needs none.
-    let lacks_space = missing.iter().find_map(|store| Some((store, view.obstacle(source, store)?)));
-    if let Some((store, reason)) = lacks_space.filter(|_| !is_empty) {
+    // These stores are up and take entries, so only vetoes and spare space matter. An empty source needs no space.
+    let obstacle = |store: &Store<'_>| if is_empty { store.replica_veto() } else { view.obstacle(source, store) };
+    if let Some((store, reason)) = missing.iter().find_map(|store| Some((store, obstacle(store)?))) {
         return Some(Plan::Impossible(format!("store {} {reason}", store.id)));
     }
     let moves = surplus.iter().flat_map(|from| missing.iter().map(move |to| (*from, *to)));

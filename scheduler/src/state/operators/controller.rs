@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use proto::metapb::StoreState;
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
@@ -12,7 +13,7 @@ use super::persistence;
 use super::{Author, Operator, OperatorKind, Step};
 use crate::ext::hooks;
 use crate::state::error::stores_text;
-use crate::state::{Cluster, Decision, Error, RegionInfo, Result};
+use crate::state::{Cluster, Decision, Error, RegionInfo, Result, StoreInfo};
 
 /// How many operators that have ended are remembered.
 const MAX_HISTORY: usize = 256;
@@ -140,8 +141,25 @@ impl<E: Engine> Cluster<E> {
 
     /// An operator's next step, unless an extension forbids it.
     pub(super) fn checked_step(&self, operator: &Operator, region: &RegionInfo) -> Step {
+        if self.removes_needed_voter(operator, region) {
+            return Step::Impossible("the peer is no longer surplus");
+        }
         let step = operator.next_step(region);
         hooks::check_step(self, operator, region, &step).map_or_else(Step::Impossible, |()| step)
+    }
+
+    /// Whether repair is about to remove a learner that the last step of a cancelled operator has promoted since.
+    fn removes_needed_voter(&self, operator: &Operator, region: &RegionInfo) -> bool {
+        let (OperatorKind::RemovePeer { store_id }, Author::Repair) = (operator.kind, operator.author) else {
+            return false;
+        };
+        let stays = |store_id| {
+            let is_serving =
+                |store: &StoreInfo| store.meta.state() == StoreState::Up && !store.is_down(self.max_down_ms());
+            self.stores.get(store_id).ok().is_none_or(is_serving)
+        };
+        let staying = || region.voters().filter(|peer| stays(peer.store_id));
+        staying().any(|peer| peer.store_id == store_id) && staying().count() <= self.config().max_peer_count as usize
     }
 
     /// Ends a region's operator with this status.

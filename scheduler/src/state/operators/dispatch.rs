@@ -13,9 +13,10 @@ use storage::Engine;
 
 use super::{Author, Operator, OperatorKind, Step};
 use crate::ext::hooks;
+use crate::state::placement::view::is_full;
 use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
 
-/// An operator's timeout.
+/// An operator's timeout, unless its snapshot is still advancing.
 const TIMEOUT_MS: u64 = 10 * 60 * 1000;
 /// A split finishes quickly or never, and blocks other operators meanwhile.
 const SPLIT_TIMEOUT_MS: u64 = 30_000;
@@ -31,14 +32,19 @@ impl<E: Engine> Cluster<E> {
         let region_id = response.region_id;
         let Some(operator) = self.operators.running.get(&region_id) else { return response };
         let timeout_ms = if operator.kind == OperatorKind::Split { SPLIT_TIMEOUT_MS } else { TIMEOUT_MS };
-        if operator.begun_ms.saturating_add(timeout_ms) <= now_ms {
+        let target = operator.kind.added_store().and_then(|store_id| self.stores.get(store_id).ok());
+        let (is_advancing, new_leader) = (target.is_some_and(StoreInfo::is_receiving_snapshot), operator.transfer.0);
+        if operator.begun_ms.saturating_add(timeout_ms) <= now_ms && !is_advancing {
             self.end_operator(region_id, OperatorStatus::Timeout, now_ms);
             return response;
         }
         let Some(step) = self.next_step(region_id, now_ms) else { return response };
         self.operators.running.entry(region_id).and_modify(|operator| operator.last_step = Some(step.clone()));
         match step {
-            Step::Done => self.end_operator(region_id, OperatorStatus::Success, now_ms),
+            Step::Done => {
+                self.stores.end_transfer_backoff(new_leader);
+                self.end_operator(region_id, OperatorStatus::Success, now_ms);
+            }
             Step::Impossible(_) => self.end_operator(region_id, OperatorStatus::Cancel, now_ms),
             Step::Wait => {}
             Step::Transfer(peer) => {
@@ -97,12 +103,19 @@ impl<E: Engine> Cluster<E> {
         if !matches!(step, Step::Transfer(_)) {
             return Some(step);
         }
-        let may_not_lead = |store: &StoreInfo| !store.may_lead() || hooks::store_veto(self, store.meta.id).is_some();
-        let step = operator.next_step(&self.with_pending_peers(region, may_not_lead));
+        let step_avoiding = |is_avoided: &dyn Fn(&StoreInfo) -> bool| {
+            let step = operator.next_step(&self.with_pending_peers(region, is_avoided));
+            let is_in_vain = matches!(&step, Step::Transfer(to) if self.stores.get(to.store_id).is_ok_and(is_avoided));
+            (!is_in_vain).then_some(step)
+        };
+        let step = step_avoiding(&|store| !store.may_lead() || is_full(store) || self.veto(store).is_some())
+            .or_else(|| step_avoiding(&|store| !store.may_lead()))
+            .unwrap_or(step);
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };
         let is_plain_transfer = matches!(operator.kind, OperatorKind::TransferLeader { .. });
-        if is_plain_transfer && let Some(veto) = hooks::store_veto(self, store_id) {
-            return Some(Step::Impossible(veto.transfer_error));
+        if is_plain_transfer && let Some(error) = hooks::store_veto(self, store_id).and_then(|veto| veto.transfer_error)
+        {
+            return Some(Step::Impossible(error));
         }
         if !is_plain_transfer && !self.stores.get(store_id).is_ok_and(StoreInfo::may_lead) {
             self.operators.running.entry(region_id).and_modify(|operator| operator.transfer = (0, 0));

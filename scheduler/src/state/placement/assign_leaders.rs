@@ -14,7 +14,7 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     }
     view.stores().find_map(|store| match store.leadership {
         Leadership::Balanced => None,
-        // The store moves its leaders itself, and knows better whether another replica can be elected.
+        // A store with a bad disk or link loses its leaders without the scheduler, if another replica can be elected.
         Leadership::Evicted if store.leader_veto.is_some() => None,
         Leadership::Evicted => {
             view.regions.with_replica(store.id, ReplicaState::Leader, 0).find_map(|region| evict(view, region, store))
@@ -27,14 +27,23 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decision> {
-    let is_free = |store: &&Store<'_>| store.health == Health::Up && store.leadership != Leadership::Evicted;
+    let is_last_resort = |store: &Store<'_>| store.leader_veto.is_some_and(|veto| veto.transfer_error.is_none());
+    let is_free =
+        |store: &&Store<'_>| store.is_responsive && (store.leadership != Leadership::Evicted || is_last_resort(store));
     // A full leader rejects writes and cannot generate snapshots, so the region's operator might never end.
     let is_transferring = matches!(view.operator_of(region), Some(OperatorKind::TransferLeader { .. }));
     let replaces_operator = from.is_full && !is_transferring && !view.lacks_quorum(region);
     if view.is_busy(region) && !replaces_operator {
         return None;
     }
-    let rank = |store: &&Store<'_>| (from.is_full && is_pending(region, store), store.leadership, store.leaders);
+    let rank = |store: &&Store<'_>| {
+        (
+            from.is_full && is_pending(region, store),
+            store.veto.map(|veto| veto.fitness),
+            store.leadership,
+            store.leaders,
+        )
+    };
     let to = voters(view, region).filter(is_free).min_by_key(rank)?;
     decision(region, to, format!("store {} {}", from.id, from.leadership_text()))
 }

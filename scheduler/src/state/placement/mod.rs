@@ -4,6 +4,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `view.rs` | the input of all decisions |
+//! | `veto.rs` | reasons to avoid a store that is up |
 //! | `repair.rs` | keeps the configured number of replicas on live stores |
 //! | `balance_regions.rs` | evens out the stores' data (project 3C) |
 //! | `assign_leaders.rs` | evicts or grants a store's leaders |
@@ -27,6 +28,7 @@ pub(crate) mod repair;
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
+pub(crate) mod veto;
 pub(crate) mod view;
 
 use proto::pdpb::OperatorStatus;
@@ -35,7 +37,8 @@ use storage::Engine;
 use super::cluster::Cluster;
 use super::error::Result;
 use super::operators::{Author, Operator, OperatorKind};
-use super::region::RegionInfo;
+use super::region::{RegionInfo, ReplicaState};
+use super::stores::StoreInfo;
 use crate::ext::hooks;
 use repair::Verdict;
 use view::{CANDIDATES, View};
@@ -76,11 +79,10 @@ impl<E: Engine> Cluster<E> {
         if !self.bootstrapped {
             return Ok(Vec::new());
         }
-        hooks::before_round(self, now_ms);
+        let mut started = hooks::before_round(self, now_ms);
         self.operators.is_round_due = false;
         self.cancel_obsolete_operators(now_ms);
         self.tombstone_empty_stores()?;
-        let mut started = Vec::new();
         for decision in self.decide() {
             match self.start_operator(decision.clone(), Vec::new(), now_ms) {
                 Ok(_) => started.push(decision),
@@ -106,7 +108,12 @@ impl<E: Engine> Cluster<E> {
             let unfit: Vec<u64> = unfit.collect();
             let lost =
                 unfit.iter().flat_map(|store_id| self.regions.all_on_store(*store_id).take(LOST_REGIONS_PER_ROUND));
-            for region in lost.chain(self.regions.from_id(self.cursors.repair).take(REGIONS_PER_ROUND)) {
+            // A cancelled move leaves a pending learner behind.
+            let pending = |store: &StoreInfo| {
+                self.regions.with_replica(store.meta.id, ReplicaState::Pending, self.cursors.repair).take(CANDIDATES)
+            };
+            let urgent = lost.chain(self.stores.iter().flat_map(pending));
+            for region in urgent.chain(self.regions.from_id(self.cursors.repair).take(REGIONS_PER_ROUND)) {
                 if let Verdict::Repair(kind, why) = repair::check(&view, region) {
                     view.count_operator(region, kind);
                     decisions.push(Decision { region_id: region.id(), kind, author: Author::Repair, why });
@@ -137,8 +144,8 @@ impl<E: Engine> Cluster<E> {
         decisions
     }
 
-    /// Cancels operators whose region or target store is gone, and those that block an urgent repair. An
-    /// operator from before the loss of a majority could otherwise remove the last replica.
+    /// Cancels operators whose region or target store is gone, and those that delay a repair. An operator
+    /// from before the loss of a majority could otherwise remove the last replica.
     fn cancel_obsolete_operators(&mut self, now_ms: u64) {
         let view = self.view();
         let is_obsolete = |region_id: u64, operator: &Operator| {
@@ -148,7 +155,8 @@ impl<E: Engine> Cluster<E> {
                 kind => kind.added_store(),
             };
             let repair = hooks::before_repair(&view, region).filter(|_| self.schedule.repair);
-            let blocks_repair = repair.is_some_and(|(kind, _)| kind != operator.kind);
+            let blocks_repair = repair.is_some_and(|(kind, _)| kind != operator.kind)
+                || (self.schedule.repair && repair::is_delayed_by(&view, region, operator));
             blocks_repair || needed.is_some_and(|store_id| !view.may_hold(store_id))
         };
         let running = self.operators.running().filter(|(region_id, operator)| is_obsolete(*region_id, operator));

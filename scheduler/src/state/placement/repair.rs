@@ -2,7 +2,8 @@
 //!
 //! The first rule that applies decides. None takes a region further below its target of healthy replicas:
 //!
-//! 1. A voter is missing, and a cancelled operator has left a learner: promote it.
+//! 1. A voter is missing, and a cancelled operator has left a learner: promote it. If it is stuck and a better target
+//!    exists, remove it instead.
 //! 2. There are too many voters: remove the worst.
 //! 3. A voter's store is offline, down or a tombstone: move the replica. Without a target it stays, because its vote
 //!    counts again if the store returns.
@@ -13,11 +14,12 @@
 use proto::metapb::{Peer, PeerRole};
 
 use super::location::Proximity;
-use super::view::{Health, Store, View};
+use super::veto::Fitness;
+use super::view::{CANDIDATES, Health, Store, View};
 use crate::ext::hooks;
 use crate::state::error::counted;
 use crate::state::operators::{is_joint, lags, leads};
-use crate::state::{OperatorKind, RegionInfo};
+use crate::state::{Author, Operator, OperatorKind, RegionInfo};
 
 /// The result of checking a region.
 #[derive(Debug, PartialEq, Eq)]
@@ -63,7 +65,12 @@ pub(crate) fn check(view: &View<'_>, region: &RegionInfo) -> Verdict {
     }
     let count = format!("it has {}, and the target is {}", counted(good, "healthy replica"), view.replicas);
     if let Some(learner) = learners().find(|peer| good < view.replicas && view.may_hold(peer.store_id)) {
-        return Verdict::Repair(OperatorKind::AddPeer { store_id: learner.store_id, learner: false }, count);
+        let store_id = learner.store_id;
+        if should_abandon(view, region, learner) {
+            let why = format!("its new replica on store {store_id} is stuck, and another store can take one");
+            return Verdict::Repair(OperatorKind::RemovePeer { store_id }, why);
+        }
+        return Verdict::Repair(OperatorKind::AddPeer { store_id, learner: false }, count);
     }
     if voters().count() > view.replicas {
         let worst = voters().max_by_key(|peer| removal_rank(view, region, peer)).map_or(0, |peer| peer.store_id);
@@ -80,6 +87,28 @@ pub(crate) fn check(view: &View<'_>, region: &RegionInfo) -> Verdict {
     }
     let left = learners().next().map_or(0, |peer| peer.store_id);
     Verdict::Repair(OperatorKind::RemovePeer { store_id: left }, "it has a surplus learner".to_owned())
+}
+
+/// Whether a learner is unlikely to become a working voter, while a replica on another store might.
+fn should_abandon(view: &View<'_>, region: &RegionInfo, learner: &Peer) -> bool {
+    let rank @ (failures, fitness) = view.repair_rank(region, learner.store_id);
+    let is_behind = lags(region, learner) || view.health(learner.store_id) != Health::Up;
+    let is_better = |other: &Store<'_>| fitness == Fitness::Unfit || view.repair_rank(region, other.id) < rank;
+    (failures > 0 || (is_behind && fitness >= Fitness::Doubtful))
+        && view.repair_target(region, None).is_some_and(is_better)
+}
+
+/// Whether a balancing move occupies a region or a target that a repair needs. Only its wait for the snapshot counts:
+/// the other steps are short, and may already be in flight.
+pub(super) fn is_delayed_by(view: &View<'_>, region: &RegionInfo, operator: &Operator) -> bool {
+    let OperatorKind::MovePeer { from, to } = operator.kind else { return false };
+    let is_copying = region.meta.peers.iter().any(|peer| peer.store_id == to && is_learner(peer) && lags(region, peer));
+    if !is_copying || matches!(operator.author, Author::People | Author::Repair) || !view.may_hold(from) {
+        return false;
+    }
+    let unfit = view.stores().filter(|store| !view.may_hold(store.id));
+    let mut lost = unfit.flat_map(|store| view.regions.all_on_store(store.id).take(CANDIDATES));
+    view.lacks_replica(region) || lost.any(|other| check(view, other) == Verdict::Wait(Obstacle::Limit(to)))
 }
 
 /// The source and target of a move that separates the region's replicas better, if there is one.
@@ -132,7 +161,7 @@ fn place(
     kind: impl Fn(u64) -> OperatorKind,
     why: String,
 ) -> Verdict {
-    match view.best_target(region, leaving) {
+    match view.repair_target(region, leaving) {
         None => Verdict::Wait(Obstacle::NoTarget),
         Some(store) if view.is_at_incoming_limit(store.id) => Verdict::Wait(Obstacle::Limit(store.id)),
         Some(store) => Verdict::Repair(kind(store.id), why),

@@ -10,6 +10,7 @@ use proto::operatorpb::Schedule;
 use storage::Engine;
 
 use super::location::{Location, Proximity};
+use super::veto::{Fitness, Veto};
 use crate::ext::{Extensions, hooks};
 use crate::state::operators::is_joint;
 use crate::state::{Cluster, OperatorKind, RegionInfo, RegionTree, ReplicaState, StoreInfo};
@@ -26,7 +27,7 @@ const SPARE_BYTES: u64 = 1 << 30;
 pub(crate) enum Health {
     /// It sends heartbeats.
     Up,
-    /// It has missed heartbeats or a leader transfer, or has shut down. It keeps its replicas.
+    /// It has missed heartbeats, or has shut down. It keeps its replicas.
     Disconnected,
     /// It is being removed: its replicas move away.
     Offline,
@@ -42,7 +43,7 @@ impl Health {
             NodeState::Removed => Self::Tombstone,
             NodeState::Preparing | NodeState::Serving | NodeState::Removing if store.is_down(max_down_ms) => Self::Down,
             NodeState::Removing => Self::Offline,
-            NodeState::Preparing | NodeState::Serving if !store.may_lead() => Self::Disconnected,
+            NodeState::Preparing | NodeState::Serving if store.is_disconnected() => Self::Disconnected,
             NodeState::Preparing | NodeState::Serving => Self::Up,
         }
     }
@@ -50,18 +51,6 @@ impl Health {
 
 /// A store with less free space may fill up before its next heartbeat.
 const FULL_BELOW_BYTES: u64 = 64 << 20;
-
-/// An extension's objection to a store. The reasons follow "store N" in a sentence.
-#[derive(Debug)]
-pub(crate) struct Veto {
-    /// Why it gets no new leaders.
-    pub(crate) leaders: &'static str,
-    /// Why it gets no new replicas either.
-    pub(crate) replicas: Option<&'static str>,
-    /// Why a leader transfer to it is cancelled, as a whole clause.
-    pub(crate) transfer_error: &'static str,
-    pub(crate) remedy: &'static str,
-}
 
 /// A store, with the load that it will have once the running operators have finished.
 #[derive(Clone, Copy, Debug)]
@@ -79,10 +68,11 @@ pub(crate) struct Store<'a> {
     /// The administrator's leadership policy, or `Evicted` if the store cannot lead.
     pub(crate) leadership: Leadership,
     pub(crate) is_full: bool,
-    /// An extension's veto, if the store is evicted for no other reason.
+    pub(crate) veto: Option<&'static Veto>,
+    /// The same, if the store is evicted for no other reason.
     pub(crate) leader_veto: Option<&'static Veto>,
-    /// Why an extension keeps new replicas off the store.
-    replica_veto: Option<&'static str>,
+    /// It is up, and no missed leader transfer suggests that it has died since its last heartbeat.
+    pub(super) is_responsive: bool,
     /// It is disconnected or removed, so its replicas are assumed not to vote.
     is_absent: bool,
     location: Location<'a>,
@@ -93,19 +83,28 @@ pub(crate) struct Store<'a> {
 }
 
 impl Store<'_> {
+    fn has_space_for(&self, region: &RegionInfo) -> bool {
+        self.available >= SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20)
+    }
+
+    /// Why only a repair may add replicas to it, if anything may.
+    pub(crate) fn replica_veto(&self) -> Option<&'static str> {
+        self.veto.filter(|veto| veto.fitness != Fitness::Fit).map(|veto| veto.reason)
+    }
+
     /// Its leadership policy, as the end of a sentence.
     pub(crate) fn leadership_text(&self) -> &'static str {
         match self.leadership {
             Leadership::Balanced => "takes part in leader balancing",
             Leadership::Evicted if self.is_full => "has a full disk and must lead no regions",
-            Leadership::Evicted => self.leader_veto.map_or("is set to lead no regions", |veto| veto.leaders),
+            Leadership::Evicted => self.leader_veto.map_or("is set to lead no regions", |veto| veto.reason),
             Leadership::Granted => "is set to lead all its regions",
         }
     }
 }
 
 /// Whether the store rejects writes for lack of space, or soon will.
-fn is_full(store: &StoreInfo) -> bool {
+pub(crate) fn is_full(store: &StoreInfo) -> bool {
     store.stats.as_ref().is_some_and(|stats| stats.capacity > 0 && stats.available < FULL_BELOW_BYTES)
 }
 
@@ -141,7 +140,7 @@ impl<E: Engine> Cluster<E> {
         let store = |store: &'a StoreInfo| {
             let (id, load) = (store.meta.id, self.regions.load_of(store.meta.id));
             (replicas, unmeasured) = (replicas + load.region_count, unmeasured + load.unmeasured_count);
-            let veto = hooks::store_veto(self, id);
+            let veto = self.veto(store);
             let leader_veto = veto.filter(|_| !is_full(store) && store.meta.leadership() != Leadership::Evicted);
             let seen = Store {
                 id,
@@ -157,7 +156,8 @@ impl<E: Engine> Cluster<E> {
                 },
                 is_full: is_full(store),
                 leader_veto,
-                replica_veto: veto.and_then(|veto| veto.replicas),
+                veto,
+                is_responsive: Health::of(store, max_down_ms) == Health::Up && store.may_lead(),
                 is_absent: store.is_tombstone() || store.is_disconnected() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta, &self.location_labels),
                 incoming: 0,
@@ -190,7 +190,7 @@ impl<'a> View<'a> {
     /// Counts an operator as if it were done.
     pub(crate) fn count_operator(&mut self, region: &RegionInfo, kind: OperatorKind) {
         self.busy.insert(region.id(), kind);
-        if self.lacks_quorum(region) {
+        if self.lacks_quorum(region) || hooks::is_blocked(self.ext, region.id(), kind) {
             return; // The operator cannot make progress, so it must not hold a slot.
         }
         let has_peer = |store_id: u64| region.meta.peers.iter().any(|peer| peer.store_id == store_id);
@@ -246,7 +246,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether the region can commit nothing until some store returns. After a majority loss, it waits for none.
-    pub(super) fn lacks_quorum(&self, region: &RegionInfo) -> bool {
+    pub(crate) fn lacks_quorum(&self, region: &RegionInfo) -> bool {
         let votes = |store_id| self.stores.get(&store_id).is_none_or(|store| !store.is_absent);
         !region.has_majority(votes) && !self.is_majority_removed(region)
     }
@@ -263,13 +263,12 @@ impl<'a> View<'a> {
 
     /// Why a store cannot receive a replica of the region.
     pub(crate) fn obstacle(&self, region: &RegionInfo, store: &Store<'_>) -> Option<&'static str> {
-        let needed = SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20);
         match store.health {
             Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => {
                 Some("already has a replica")
             }
-            Health::Up if store.available < needed => Some("has too little disk space"),
-            Health::Up => store.replica_veto,
+            Health::Up if !store.has_space_for(region) => Some("has too little disk space"),
+            Health::Up => store.replica_veto(),
             Health::Disconnected => Some("is disconnected"),
             Health::Offline => Some("is being removed"),
             Health::Down => Some("is down"),
@@ -284,6 +283,33 @@ impl<'a> View<'a> {
         places.min_by_key(|store| {
             (self.proximity(region, store, leaving), self.is_at_incoming_limit(store.id), store.weight)
         })
+    }
+
+    /// Like [`View::best_target`], for a replica that is missing. A store that works matters more than its failure
+    /// domain then, and a vetoed store is better than none.
+    pub(crate) fn repair_target(&self, region: &RegionInfo, leaving: Option<u64>) -> Option<&Store<'a>> {
+        let free = self.stores().filter(|store| region.meta.peers.iter().all(|peer| peer.store_id != store.id));
+        free.filter(|store| self.fitness(region, store.id) != Fitness::Unfit).min_by_key(|store| {
+            let near = self.proximity(region, store, leaving);
+            (self.repair_rank(region, store.id), near, self.is_at_incoming_limit(store.id), store.weight)
+        })
+    }
+
+    /// Lower is better. Failed attempts come first, so that a repair tries every possible target in turn.
+    pub(crate) fn repair_rank(&self, region: &RegionInfo, store_id: u64) -> (u32, Fitness) {
+        (hooks::failed_attempts(self.ext, region.id(), store_id), self.fitness(region, store_id))
+    }
+
+    /// How suitable a store is for a missing replica of the region.
+    pub(crate) fn fitness(&self, region: &RegionInfo, store_id: u64) -> Fitness {
+        let store = self.store(store_id).filter(|store| store.health == Health::Up && store.has_space_for(region));
+        let fitness = store.map_or(Fitness::Unfit, |store| store.veto.map_or(Fitness::Fit, |veto| veto.fitness));
+        if hooks::is_on_probation(self.ext, store_id) { fitness.max(Fitness::Doubtful) } else { fitness }
+    }
+
+    /// Whether too few of the region's voters are on stores where they may stay.
+    pub(crate) fn lacks_replica(&self, region: &RegionInfo) -> bool {
+        region.voters().filter(|peer| self.may_hold(peer.store_id)).count() < self.replicas
     }
 
     /// Whether a store is heavier than the mean of its failure domain or, if equal to that, of all stores. A heavier
@@ -365,7 +391,7 @@ impl<'a> View<'a> {
     /// Whether the region has a leader and exactly `replicas` peers, all on stores that are up, and no change is in
     /// progress. Only the replica on store `except` may be pending; 0 allows none.
     pub(crate) fn is_stable(&self, region: &RegionInfo, except: u64) -> bool {
-        let is_up = |peer: &Peer| self.health(peer.store_id) == Health::Up;
+        let is_up = |peer: &Peer| self.store(peer.store_id).is_some_and(|store| store.is_responsive);
         let peers = &region.meta.peers;
         region.leader.is_some()
             && !self.is_busy(region)

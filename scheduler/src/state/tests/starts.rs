@@ -160,3 +160,17 @@ fn a_store_goes_when_no_region_needs_it_or_its_data_is_lost() {
     }
     assert!(matches!(cluster.remove_store(9, true, 0), Err(Error::UnknownStore { .. })));
 }
+
+#[test]
+fn a_new_store_waits_for_the_address_of_a_store_that_is_moving() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    cluster.start_store(&start(1, 11, "a:1"), 0).unwrap();
+    let (moved, new) = (start(1, 12, "b:1"), start(4, 41, "a:1"));
+    cluster.start_store(&moved, SECOND).unwrap_err();
+    assert!(matches!(cluster.start_store(&new, SECOND), Err(Error::StoreRunsElsewhere { .. })));
+    // The original still runs, so that was a copy.
+    cluster.store_heartbeat(alive(1, 11), 2 * SECOND).unwrap();
+    assert!(matches!(cluster.start_store(&new, 3 * SECOND), Err(Error::DuplicateAddress { .. })));
+    cluster.start_store(&moved, 32 * SECOND).unwrap();
+    cluster.start_store(&new, 32 * SECOND).unwrap();
+}

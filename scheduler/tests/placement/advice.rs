@@ -1,0 +1,159 @@
+//! Health gives no advice that its own evidence contradicts. [`check`] runs throughout every test on [`Faulty`].
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
+use proto::pdpb::StoreStats;
+use scheduler::ext::health::{HealthProblem, Kind, Severity, Subject};
+
+use crate::faulty::Fault::*;
+use crate::faulty::Faulty;
+use crate::obedient::Park;
+
+/// How long "No action needed" may stand while nothing happens.
+const PROMISE_MS: u64 = 45_000;
+
+/// Checks all current advice. Returns whether any of it promises an automatic repair.
+pub fn check(world: &Faulty) -> bool {
+    let (park, problems) = (&world.park, world.park.cluster.problems());
+    let is_promise = |problem: &HealthProblem| problem.remedy.contains("No action needed");
+    let is_stuck = |problem: &&HealthProblem| {
+        problem.kind.is_leaderless() || matches!(problem.kind, Kind::RepairStalled | Kind::RegionUnderReplicated)
+    };
+    let reports = |id: &u64| park.alive.contains(id) && !world.has(*id, CutOff);
+    for problem in &problems {
+        let require = |holds: bool, rule: &str| assert!(holds, "{rule}: {problem:?}\namong {problems:?}");
+        require(!problem.remedy.is_empty(), "every problem has a remedy");
+        if is_promise(problem) {
+            require(problem.severity == Severity::Notice, "a warning needs an action");
+            require(park.now_ms - world.progress_ms <= PROMISE_MS, "a promised repair makes progress");
+        }
+        if problem.remedy.contains("--accept-loss") && !problem.remedy.contains("last replicas") {
+            let states = park.cluster.store_states();
+            let survives =
+                |id: &u64| park.stores_of(*id).iter().any(|id| park.alive.contains(id) || states[id] == "Up");
+            require(problem.regions().iter().all(survives), "the last replicas are not removed");
+        }
+        let Subject::Store(id) = problem.subject else { continue };
+        if is_promise(problem) {
+            let mut stuck = problems.iter().filter(is_stuck).flat_map(HealthProblem::regions);
+            let is_here = |region: &u64| {
+                park.cluster.regions().get(*region).unwrap().meta.peers.iter().any(|it| it.store_id == id)
+            };
+            require(!stuck.any(is_here), "no rebuild is promised for a region that is stuck");
+        }
+        if problem.kind == Kind::StoreDisconnected || problem.remedy.contains("Restart it") {
+            require(!reports(&id), "a store that reports is not disconnected");
+        }
+        if problem.kind == Kind::LinkBroken {
+            let address = crate::obedient::store(id).address;
+            require(problem.cause.contains(&address) || problem.remedy.contains(&address), "the address is named");
+        }
+    }
+    problems.iter().any(is_promise)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 16, failure_persistence: None, rng_seed: RngSeed::Fixed(3), ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn advice_holds_under_any_faults_and_ends_with_them(
+        faults in prop::collection::vec(
+            (1..=5_u64, 0..60_u64, prop::option::weighted(0.6, select(&[
+                Unreachable, Mute, CutOff, DropsSnapshots, SendsNoSnapshots, SlowLink(40), SlowDisk, HungDisk, FullDisk,
+            ][..]))),
+            1..6,
+        ),
+        balances in any::<bool>(),
+    ) {
+        let mut world = Faulty::new(5, 3, balances, &[]);
+        world.run(1);
+        for (store, seconds, fault) in faults {
+            match fault {
+                Some(fault) => _ = world.faults.insert(store, fault),
+                None => _ = world.park.alive.remove(&store),
+            }
+            world.run(seconds);
+        }
+        world.run(100);
+        world.faults.clear();
+        world.park.alive.extend(1..=5);
+        world.run_until(170, |world| world.park.cluster.problems().is_empty());
+    }
+}
+
+#[test]
+fn a_broken_link_is_attributed_to_the_right_store_and_direction() {
+    for (fault, text) in [(Unreachable, "is unreachable from stores 1, 2"), (Mute, "do not reach stores 1, 2")] {
+        let mut world = Faulty::new(3, 1, false, &[(3, fault)]);
+        world.run(10);
+        let problems = world.park.cluster.problems();
+        assert!(
+            matches!(&problems[..], [it] if it.subject == Subject::Store(3) && it.cause.contains(text)),
+            "{problems:?}"
+        );
+    }
+}
+
+#[test]
+fn a_store_that_the_others_hear_needs_no_restart() {
+    let mut world = Faulty::new(3, 1, false, &[]);
+    world.run(1);
+    world.faults.insert(3, CutOff);
+    world.run(12);
+    assert!(world.problem(Kind::StoreDisconnected).unwrap().remedy.starts_with("Other stores still hear it"));
+    world.park.alive.remove(&3);
+    world.run(1);
+    assert!(world.problem(Kind::StoreDisconnected).unwrap().remedy.starts_with("Restart it"));
+}
+
+#[test]
+fn a_sick_store_that_a_quorum_needs_must_keep_running() {
+    let mut world = Faulty::new(3, 1, false, &[(2, SlowDisk)]);
+    world.run(1);
+    assert!(!world.problem(Kind::SlowDisk).unwrap().remedy.contains("Keep it running"));
+    world.lose(3);
+    assert!(world.problem(Kind::SlowDisk).unwrap().remedy.contains("Keep it running"));
+}
+
+#[test]
+fn a_replacement_is_promised_only_with_a_healthy_quorum() {
+    let mut park = Park::new(3, 3, &[vec![1, 2, 3]]).on();
+    for (store_id, is_replaced) in [(1, true), (2, false)] {
+        let stats = StoreStats { store_id, damaged_regions_id: vec![1], ..Default::default() };
+        park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+        let text = format!("{:?}", park.cluster.problems());
+        assert_eq!(text.contains("is replacing"), is_replaced, "{text}");
+    }
+}
+
+#[test]
+fn a_recovery_is_promised_only_while_it_is_plausible() {
+    let mut world = Faulty::new(3, 1, false, &[]);
+    world.run(1);
+    world.park.alive.remove(&1);
+    world.lose(2);
+    world.run(400);
+    (1..=2).for_each(|id| _ = world.park.cluster.declare_store_lost(id, world.park.now_ms).unwrap());
+    for (fault, seconds, is_promised) in
+        [(None, 10, true), (Some(HungDisk), 5, false), (None, 5, true), (None, 300, false)]
+    {
+        world.faults = fault.map(|fault| (3, fault)).into_iter().collect();
+        world.run(seconds);
+        let worst = world.park.cluster.problems().remove(0);
+        assert_eq!((worst.severity, worst.cause.contains("automatically")), (Severity::Critical, is_promised));
+    }
+}
+
+#[test]
+fn the_stores_with_the_last_replicas_are_not_to_be_removed() {
+    for (other, may_remove, text) in [(3, false, "keep their data"), (4, true, "last replicas of 1 region (1)")] {
+        let mut park = Park::new(3, 4, &[vec![1, 2, 3], vec![1, 2, other]]);
+        park.alive.retain(|id| *id == 4);
+        park.wait(60);
+        let remedy = park.cluster.problems().remove(0).remedy;
+        assert!(remedy.contains(text) && remedy.contains("store remove") == may_remove, "{remedy}");
+    }
+}
