@@ -44,7 +44,11 @@ impl<E: Engine> Cluster<E> {
                 Some(to) => Some(OperatorKind::MovePeer { from: store_id, to: to.id }),
                 None => self
                     .has_healthy_quorum_without(region, old, now_ms)
-                    .then_some(OperatorKind::ReplacePeer { store_id }),
+                    .then_some(OperatorKind::ReplacePeer { store_id })
+                    .or_else(|| {
+                        let to = self.view().repair_target(region, Some(store_id))?.id;
+                        Some(OperatorKind::MovePeer { from: store_id, to })
+                    }),
             };
             if let Some(kind) = ordered {
                 let why = format!("its replica on store {store_id} is corrupted");
