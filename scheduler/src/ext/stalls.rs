@@ -119,8 +119,10 @@ impl<E: Engine> Cluster<E> {
         let idle: Vec<u64> = regions.filter(|region| self.has_idle_operator(region)).map(RegionInfo::id).collect();
         let mut started = Vec::new();
         for region_id in idle {
-            // The step may have been lost, and the region's next heartbeat may be a minute away.
-            self.operators.resend_step(region_id);
+            // A conf change may have been lost, and the region's next heartbeat may be a minute away.
+            if self.operator(region_id).is_some_and(|operator| matches!(operator.last_step, Some(Step::Change(_)))) {
+                self.operators.resend_step(region_id);
+            }
             let Some(stall) = self.find_stall(region_id) else { continue };
             self.end_operator(region_id, OperatorStatus::Timeout, now_ms);
             self.remember_stall(&stall);
