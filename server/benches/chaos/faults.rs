@@ -237,8 +237,8 @@ impl Fault<'_> {
         let kinds = match self.victim {
             _ if from_schedulers => self.absence(),
             Member::Store(_) => &["link-broken"],
-            // It becomes a follower, which stores do not need.
-            Member::Scheduler(_) => &[],
+            // A scheduler becomes a follower, which stores do not need.
+            _ => &[],
         };
         self.endure(kinds).await;
         self.testbed.cluster.partition(self.victim, &[]);
