@@ -41,7 +41,7 @@ kinds! {
     StoreDown "store-down" "A store has been silent for so long that its replicas are rebuilt.",
     StoreRemoving "store-removing" "A store is being removed.",
     StoreUnregistered "store-unregistered" "An unknown store holds replicas.",
-    LinkBroken "link-broken" "A store's Raft messages do not reach other stores.",
+    LinkBroken "link-broken" "Raft messages to or from a running store do not arrive.",
     LowDisk "low-disk" "A store has little free space, or a scheduler has none.",
     SlowDisk "slow-disk" "A disk is very slow, or much slower than the others.",
     HungDisk "hung-disk" "A disk does not complete writes.",
@@ -62,6 +62,8 @@ kinds! {
     RegionOversized "region-oversized" "Regions above the size limit cannot be split.",
 
     SchedulerDiverged "scheduler-diverged" "A scheduler has committed entries that the leader lacks.",
+    RepairStalled "repair-stalled" "A repair makes no progress.",
+    StoreStalled "store-stalled" "A store runs, but completes no new replica or no heartbeat.",
 }
 
 impl Kind {

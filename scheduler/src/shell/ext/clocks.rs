@@ -45,8 +45,7 @@ fn read(clock: &dyn Clock) -> Reading {
 }
 
 fn retry(message: &str) -> Error {
-    let error = errorpb::Error { message: message.to_owned(), ..Default::default() };
-    Error::Storage(storage::Error::Region(error.into()))
+    Error::Storage(unavailable(message))
 }
 
 impl ClusterTime {
