@@ -157,3 +157,14 @@ fn the_stores_with_the_last_replicas_are_not_to_be_removed() {
         assert!(remedy.contains(text) && remedy.contains("store remove") == may_remove, "{remedy}");
     }
 }
+
+#[test]
+fn a_store_that_awaits_its_repair_needs_no_restart() {
+    let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
+    park.alive.remove(&3);
+    park.wait(60);
+    let stats = StoreStats { store_id: 2, is_stopping: true, damaged_regions_id: vec![1], ..Default::default() };
+    park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+    let remedy = park.cluster.problems().remove(0).remedy;
+    assert!(remedy.contains("Restart store 3."), "{remedy}");
+}

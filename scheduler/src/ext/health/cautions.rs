@@ -14,7 +14,10 @@ impl<E: Engine> Cluster<E> {
     pub(super) fn add_cautions(&self, problems: &mut [HealthProblem]) {
         let is_absent = |it: &&HealthProblem| {
             matches!(it.subject, Subject::Scheduler(_))
-                && matches!(it.kind, Kind::SchedulerUnreachable | Kind::HungDisk | Kind::LowDisk)
+                && matches!(
+                    it.kind,
+                    Kind::SchedulerUnreachable | Kind::SchedulerDiverged | Kind::HungDisk | Kind::LowDisk
+                )
         };
         let absent = Vec::from_iter(problems.iter().filter(is_absent).map(|it| it.to_wire().scheduler_id));
         let lacks_member = !absent.is_empty() || problems.iter().any(|it| it.kind == Kind::StoreDisconnected);
@@ -30,6 +33,11 @@ impl<E: Engine> Cluster<E> {
                     if let Some(remedy) = self.remedy_for_needed_scheduler(problem.to_wire().scheduler_id, &absent) {
                         problem.remedy = remedy.to_owned();
                     }
+                }
+                (Kind::SlowDisk, Subject::Scheduler(_))
+                    if self.remedy_for_needed_scheduler(problem.to_wire().scheduler_id, &absent).is_some() =>
+                {
+                    problem.remedy += " Keep it running for now: the schedulers' quorum needs it.";
                 }
                 (Kind::UpgradeIncomplete, _) if lacks_member => {
                     problem.remedy += " Begin with the members that are down: stopping another one may cost a quorum.";

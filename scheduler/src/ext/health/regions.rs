@@ -136,7 +136,8 @@ impl<E: Engine> Cluster<E> {
 
     fn quorum_remedy(&self, view: &View<'_>, regions: &[&RegionInfo]) -> String {
         let awaited = BTreeSet::from_iter(regions.iter().flat_map(|region| self.awaited_stores(view, region)));
-        let (running, stopped): (BTreeSet<u64>, BTreeSet<u64>) = awaited.iter().partition(|id| self.is_running(**id));
+        let runs = |id: u64| self.is_running(id) || self.stores.get(id).is_ok_and(|store| store.awaits_repair());
+        let (running, stopped): (BTreeSet<u64>, BTreeSet<u64>) = awaited.iter().partition(|id| runs(**id));
         let mut steps = Vec::new();
         if !running.is_empty() {
             steps.push(format!("Check the disk and the network of the running {}.", stores_text(running)));
