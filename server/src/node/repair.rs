@@ -26,7 +26,7 @@ use raftstore::store::region_states;
 use slog::{Logger, error, info, warn};
 use storage::engine::durable;
 use storage::engine::folder::ACCEPT_LOSS;
-use storage::engine::rocks::{RocksRenewal, damaged_table, is_wal_corruption};
+use storage::engine::rocks::{LostValue, RocksRenewal, damaged_table, is_wal_corruption, lost_value};
 use storage::hex::hex;
 use storage::{Cf, RocksEngine, RocksOptions};
 
@@ -117,11 +117,16 @@ fn check_consent(dir: &DataDir, options: &RocksOptions, log: &Logger) -> Result<
     Err(Error::DataDir { path: dir.path().to_path_buf(), reason })
 }
 
-/// Judges by the intact part of the KV engine, and changes no file. `None` if that shows no replica.
+/// Judges by the intact part of the KV engine, and changes no file. `None` if that shows no replica, or if the lost
+/// writes may have added peers.
 fn has_only_sole_replicas(dir: &DataDir, options: &RocksOptions) -> Option<bool> {
     let kv = RocksEngine::open_read_only(dir.kv(), options.clone()).ok()?;
     let states = region_states(&kv).ok()?.into_iter().filter(|state| state.state() != PeerState::Tombstone);
-    states.filter_map(|state| state.region).map(|region| region.peers.len()).max().map(|peers| peers == 1)
+    if states.filter_map(|state| state.region).map(|region| region.peers.len()).max()? != 1 {
+        return Some(false);
+    }
+    let (prefix, _) = raftstore::keys::region_state_range();
+    (lost_value(&dir.kv(), &prefix).ok()? == LostValue::Unchanged).then_some(true)
 }
 
 fn sole_copy_remedy(directory: &Path) -> String {
@@ -230,6 +235,28 @@ mod tests {
             let result = check_consent(&dir, &RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
             assert_eq!(result.is_ok(), is_allowed, "{engine}, {peers} peers: {result:?}");
         }
+    }
+
+    #[test]
+    fn peers_that_joined_after_the_corrupted_record_count() {
+        let data = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(data.path(), Kind::Replicated).unwrap();
+        let kv = RocksEngine::open(dir.kv(), RocksOptions::kv()).unwrap();
+        for peers in [1, 3] {
+            let region = Region { id: 9, peers: vec![Peer::default(); peers], ..Default::default() };
+            let state = RegionLocalState { region: Some(region), ..Default::default() };
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Raft, raftstore::keys::region_state(9), state.encode_to_vec());
+            kv.write(batch, Durability::Sync).unwrap();
+        }
+        drop(kv);
+        let wal = dir.kv().join("000004.log");
+        let mut bytes = fs::read(&wal).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(wal, bytes).unwrap();
+        fs::write(dir.kv().join(ACCEPT_LOSS), "").unwrap();
+        let result = check_consent(&dir, &RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
+        assert!(result.is_err_and(|error| error.to_string().contains("other stores")));
     }
 
     #[test]

@@ -23,15 +23,15 @@ impl<'a> Batch<'a> {
         Some(Self { start, end: start.saturating_add(u32::from_le_bytes(*count).into()), operations })
     }
 
-    /// The last value that it puts under `key`, in any column family.
-    pub(super) fn last_put(&self, key: &[u8]) -> Option<&'a [u8]> {
+    /// The last value that it puts under a key with this prefix, in any column family.
+    pub(super) fn last_put(&self, prefix: &[u8]) -> Option<&'a [u8]> {
         let (rest, mut last) = (&mut { self.operations }, None);
         while let Some(kind) = number(rest) {
             if matches!(kind, DELETE_IN_FAMILY | PUT_IN_FAMILY | DELETE_RANGE_IN_FAMILY) {
                 number(rest)?;
             }
             match (kind, bytes(rest)?) {
-                (PUT | PUT_IN_FAMILY, found) if found == key => last = Some(bytes(rest)?),
+                (PUT | PUT_IN_FAMILY, key) if key.starts_with(prefix) => last = Some(bytes(rest)?),
                 (PUT | PUT_IN_FAMILY | DELETE_RANGE | DELETE_RANGE_IN_FAMILY, _) => _ = bytes(rest)?,
                 _ => {}
             }

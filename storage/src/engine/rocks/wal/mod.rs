@@ -39,7 +39,7 @@ pub fn is_wal_corruption(message: &str) -> bool {
     message.contains(LOST_WRITES)
 }
 
-/// What the lost part of a corrupted write-ahead log has last put under a key.
+/// What the lost part of a corrupted write-ahead log has last put under a key prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LostValue {
@@ -51,13 +51,14 @@ pub enum LostValue {
     Unknown,
 }
 
-/// Searches the writes that accepting a loss would discard for puts of `key`, in any column family. Changes no file.
+/// Searches the writes that accepting a loss would discard for puts of keys with this prefix, in any column family.
+/// Changes no file.
 ///
 /// # Errors
 /// The files cannot be read, or the MANIFEST is corrupted.
-pub fn lost_value(database: &Path, key: &[u8]) -> Result<LostValue> {
+pub fn lost_value(database: &Path, prefix: &[u8]) -> Result<LostValue> {
     let mut value = LostValue::Unchanged;
-    let (_, loss) = inspect(database, &mut |batch| match batch.map(|batch: &Batch| batch.last_put(key)) {
+    let (_, loss) = inspect(database, &mut |batch| match batch.map(|batch: &Batch| batch.last_put(prefix)) {
         None => value = LostValue::Unknown,
         Some(Some(put)) => value = LostValue::Put(put.to_vec()),
         Some(None) => {}
