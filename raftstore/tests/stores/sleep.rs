@@ -10,7 +10,7 @@ use raftstore::{Config, store::Layout};
 
 use crate::{
     common::Cluster,
-    conf_change::{REMOVE, change, must_change},
+    conf_change::{LEARN, REMOVE, change, must_change},
     destroy::assert_destroyed,
 };
 
@@ -170,6 +170,21 @@ fn a_leader_that_was_started_again_is_missed() {
         message.region_id == region && message.from_peer.is_some_and(|from| from.store_id == leader)
     });
     cluster.elect(Some(leader));
+}
+
+#[test]
+fn a_restarted_learner_finds_its_hibernating_leader() {
+    for down_ticks in [0, 100] {
+        let (mut cluster, leader) = cluster();
+        let learner = cluster.header(leader % 3 + 1).peer;
+        must_change(&mut cluster, change(LEARN, learner));
+        fall_asleep(&mut cluster);
+        cluster.crash(learner.store_id, usize::MAX);
+        cluster.tick(down_ticks);
+        cluster.start(learner.store_id);
+        // Only a peer that knows its leader and has applied its log hibernates.
+        fall_asleep(&mut cluster);
+    }
 }
 
 #[test]

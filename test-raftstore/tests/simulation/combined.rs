@@ -14,6 +14,7 @@ fn a_slice_of_the_combined_campaign_is_clean() {
 #[test]
 fn the_regression_seeds_of_the_combined_campaign_are_clean() {
     let regressions = [
+        (42, "a hibernating leader wakes for a restarted learner"),
         (100_259, "a replacement starts over if its new learner loses its log"),
         (100_566, "a flashback that GC overtakes leaves no hold"),
         (200_569, "a survivor continues after a leading learner applies its own removal"),

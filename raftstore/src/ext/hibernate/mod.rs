@@ -70,6 +70,7 @@ impl<E: Engine> Peer<E> {
         let wakes = match message {
             PeerMessage::Raft(message) => !self.is_idle_traffic(message),
             PeerMessage::Neighbour { .. } if !self.faster_voters().is_empty() => true,
+            PeerMessage::Neighbour { store_id, lives: false } if self.leads_learner_on(*store_id) => true,
             PeerMessage::Unreachable { .. } => false,
             PeerMessage::Neighbour { store_id, lives: true } => {
                 self.ext.hibernation.has_absent_member && self.has_member_on(*store_id) || self.is_cut_off_leader()
@@ -98,6 +99,12 @@ impl<E: Engine> Peer<E> {
 
     fn has_member_on(&self, store_id: u64) -> bool {
         self.region.peers.iter().any(|peer| peer.store_id == store_id)
+    }
+
+    /// A restarted learner may have lost its commit index. Unlike a voter, it never wakes its leader by campaigning.
+    fn leads_learner_on(&self, store_id: u64) -> bool {
+        let is_learner = |peer: &metapb::Peer| peer.store_id == store_id && peer.role() == metapb::PeerRole::Learner;
+        self.is_leader() && self.region.peers.iter().any(is_learner)
     }
 
     fn leader_store(&self) -> Option<u64> {
