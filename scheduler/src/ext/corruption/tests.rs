@@ -192,3 +192,22 @@ fn a_sole_replica_with_a_new_log_may_report_a_lower_term() {
     info.meta.peers.truncate(1);
     cluster.region_heartbeat(heartbeat(&info)).unwrap();
 }
+
+#[test]
+fn stores_that_await_their_repair_are_not_reported_as_silent() {
+    let (mut cluster, _) = cluster();
+    for store_id in 1..=3 {
+        let mut report = proto::healthpb::StoreHealth::default();
+        report.store_id = store_id;
+        cluster.report_health(report).unwrap();
+    }
+    for second in 1..60 {
+        for store_id in 1..=3 {
+            let stats = StoreStats { store_id, is_stopping: true, damaged_regions_id: vec![1], ..Default::default() };
+            cluster.store_heartbeat(stats, NOW + 1_000 * second).unwrap();
+        }
+        cluster.tick_health();
+    }
+    let kinds = Vec::from_iter(cluster.problems().iter().map(|problem| problem.kind.name()));
+    assert!(kinds.contains(&"region-corrupted") && !kinds.iter().any(|kind| kind.starts_with("store")), "{kinds:?}");
+}

@@ -111,6 +111,7 @@ impl<E: Engine> Cluster<E> {
             if !sends_reports && contact.age_ms >= REPORT_TTL_MS {
                 contact.report = None; // The store has gone back to an earlier release.
             }
+            contact.report.take_if(|_| store.awaits_repair()); // It sends only heartbeats.
             contact.age_ms = if contact.has_new_heartbeat(store) { 0 } else { contact.age_ms + TICK_MS };
             contact.heartbeat_ms = store.last_heartbeat_ms;
         }
