@@ -37,8 +37,8 @@ pub(crate) const NOTE: &str = "DAMAGED";
 /// All of the raft engine.
 pub(crate) const RAFT_LOG: &str = "raft";
 
-const WITHOUT_RAFT_LOG: &str = ". But if most stores have lost their Raft logs, keep their data directories, and create \
-    the file ACCEPT_LOSS in each to continue from the highest applied state";
+const WITHOUT_RAFT_LOG: &str = ". But if most stores have lost their Raft logs, keep their data directories, and \
+    create the file ACCEPT_LOSS in each to continue from the highest applied state";
 
 /// What kind of store a folder belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -158,6 +158,9 @@ fn an_old_copy_does_not_vote_as_a_peer_that_it_never_knew() {
     let (mut cluster, [lagging, copy, _]) = cluster();
     cluster.wipe(copy);
     let regions = cluster.regions.clone();
+    let mut clearance = Clearance::for_log(&cluster.store(copy).engines.kv).unwrap();
+    clearance.add_unknown_peers(&cluster.store(copy).engines.kv, &regions).unwrap();
+    assert_eq!(clearance.pending(), &regions[..]);
     fence_unknown_peers(&cluster.store(copy).engines.kv, copy, regions.into_iter()).unwrap();
     [lagging, copy].into_iter().for_each(|store| cluster.start(store));
     cluster.tick(LONG);

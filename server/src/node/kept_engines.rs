@@ -56,16 +56,26 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::File::open(to)?.sync_all()
 }
 
+/// Frees the name under which copies are built and deleted, so that a crash leaves no partial one.
+fn clear_scratch(data: &Path) -> Result<PathBuf> {
+    let scratch = data.join("kv.scratch");
+    if scratch.exists() {
+        durable::remove_dir_all(&scratch).map_err(Error::io("remove", &scratch))?;
+    }
+    Ok(scratch)
+}
+
 /// Copies the closed KV engine, which is about to lose its replicas of `regions`.
 pub(super) fn keep(data: &Path, regions: &[u64]) -> Result<()> {
-    let copy = (1..).map(|number| data.join(format!("{PREFIX}{number}"))).find(|path| !path.exists());
-    let copy = copy.expect("invariant: an unused directory name exists");
+    let copy = clear_scratch(data)?;
     durable::create_dir_all(&copy).map_err(Error::io("create", &copy))?;
     for file in entries(&data.join("kv"))?.into_iter().filter(|entry| entry.path().is_file()) {
         link_or_copy(&file.path(), &copy.join(file.file_name())).map_err(Error::io("copy", &file.path()))?;
     }
     durable::sync_dir(&copy).map_err(Error::io("sync", &copy))?;
-    write_regions(&copy, regions)
+    write_regions(&copy, regions)?;
+    let name = (1..).map(|number| data.join(format!("{PREFIX}{number}"))).find(|path| !path.exists());
+    durable::rename(&copy, &name.expect("invariant: an unused directory name exists")).map_err(Error::io("move", &copy))
 }
 
 /// Takes over the SST files that were restored to their old place, where opening the engine would delete them.
@@ -110,14 +120,16 @@ pub(super) fn retire(data: &Path) -> Result<()> {
 }
 
 /// Updates the lists, and deletes the copies that no replica needs. Returns the others.
-fn prune(data: &Path, kv: &RocksEngine) -> Result<Vec<PathBuf>> {
+pub(super) fn prune(data: &Path, kv: &RocksEngine) -> Result<Vec<PathBuf>> {
+    let scratch = clear_scratch(data)?;
     for copy in copies(data)? {
         let (listed, mut needed) = (read_regions(&copy)?, Vec::new());
         for region in &listed {
             needed.extend(lacks_data(kv, *region).map_err(raftstore_error)?.then_some(*region));
         }
         if needed.is_empty() {
-            durable::remove_dir_all(&copy).map_err(Error::io("remove", &copy))?;
+            durable::rename(&copy, &scratch).map_err(Error::io("move", &copy))?;
+            clear_scratch(data)?;
         } else if needed != listed {
             write_regions(&copy, &needed)?;
         }

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use proto::metapb::Region;
 use raftstore::ext::recovery::clearance::{Clearance, check_log};
 use raftstore::ext::recovery::repair::{discard_log, fence_unknown_peers, log_error};
 use raftstore::store::bootstrap::read_ident;
@@ -42,9 +43,11 @@ pub(super) async fn open(
     };
     let raft = match opened.await {
         Err(Error::RaftLog(damage)) => {
-            let clearance = Clearance::for_log(kv).map_err(raftstore_error)?;
+            let regions = regions_if_outdated(&data, kv, last_start.is_some(), gate).await?;
+            let mut clearance = Clearance::for_log(kv).map_err(raftstore_error)?;
+            clearance.add_unknown_peers(kv, &regions).map_err(raftstore_error)?;
             gate.wait(clearance, &format!("its Raft log is corrupted: {damage}")).await?;
-            fence_old_copy(&data, kv, last_start.is_some(), gate).await?;
+            fence_unknown_peers(kv, gate.store_id, regions.into_iter()).map_err(raftstore_error)?;
             let (data, kv, log) = (data.clone(), kv.clone(), gate.log.clone());
             blocking(move || reset(&data, kv, options, last_start, &log)).await?
         }
@@ -106,16 +109,20 @@ async fn missed_start(data: &Path, gate: &Gate<'_>) -> Result<Option<u64>> {
     Ok((last != 0 && starts.are_there() && !starts.have(last)?).then_some(last))
 }
 
-/// If the KV engine is older than the store's last heartbeat, keeps the peers that it does not know from voting.
-async fn fence_old_copy(data: &Path, kv: &RocksEngine, is_directory_old: bool, gate: &Gate<'_>) -> Result<()> {
+/// The scheduler's regions if the KV engine is older than the store's last heartbeat, and may not know all its peers.
+async fn regions_if_outdated(
+    data: &Path,
+    kv: &RocksEngine,
+    is_directory_old: bool,
+    gate: &Gate<'_>,
+) -> Result<Vec<Region>> {
     let start = kv.get(Cf::Raft, keys::STORE_START)?.and_then(|start| start[..].try_into().ok());
     let is_engine_old = start.map_or(Ok(false), |start| Starts::of(data).are_ahead_of(u64::from_be_bytes(start)))?;
-    // After a clearance, the unknown peers are the new learners.
-    if !is_loss_accepted(data) || !(is_directory_old || is_engine_old) {
-        return Ok(());
+    if !is_directory_old && !is_engine_old {
+        return Ok(Vec::new());
     }
     let regions = retry(gate.log, || gate.scheduler.scan_regions(b"", b"", 0)).await?;
-    fence_unknown_peers(kv, gate.store_id, regions.into_iter().filter_map(|it| it.region)).map_err(raftstore_error)
+    Ok(regions.into_iter().filter_map(|it| it.region).collect())
 }
 
 /// Moves the Raft engine aside, and begins a new log. The note makes the next start repeat an interrupted reset.

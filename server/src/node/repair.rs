@@ -94,6 +94,8 @@ pub(super) fn repair_kv(dir: &DataDir, options: RocksOptions, log: &Logger) -> R
 /// The replicas that a rebuild has yet to give up.
 fn survey(dir: &DataDir, table: &str, options: RocksOptions) -> Result<Vec<RegionLocalState>> {
     let renewal = RocksRenewal::open(&dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
+    // A failed attempt has left a copy that no replica needs.
+    kept_engines::prune(dir.path(), renewal.engine())?;
     let family = renewal.family_of(table)?;
     let family = family.filter(|cf| *cf != Cf::Raft && renewal.is_replaceable(*cf) && !renewal.is_read(*cf));
     family.map_or(Ok(Vec::new()), |cf| lost_in_rebuild(renewal.engine(), cf)).map_err(raftstore_error)

@@ -141,13 +141,13 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
         client.put((first..first + 100).map(|number| (key(number), value(number)))).await;
     }
     let sick = cluster.leader_store(&key(0)).await;
+    let region = cluster.locate(&key(0)).await.region.id;
+    let (old, report) = wait_until("the store's status", BOUND, || peer(cluster, sick, region)).await;
     // An orderly stop writes everything into tables.
     assert!(cluster.stop_store(sick).await.success());
     let table = damage_table(&cluster.data_dir(sick).join("kv"), part);
     cluster.start_store(sick);
     cluster.wait_serving(TIMEOUT).await;
-    let region = cluster.locate(&key(0)).await.region.id;
-    let (old, report) = wait_until("the store's status", BOUND, || peer(cluster, sick, region)).await;
 
     let stop = Arc::new(AtomicBool::new(false));
     let writer = start_load(cluster, api, &stop, true).await;

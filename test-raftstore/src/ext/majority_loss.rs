@@ -1,8 +1,8 @@
 //! Most stores are lost permanently, with their disks. The administrator declares them lost, and the rest recover.
 //!
 //! Data that only they had is gone, so the checkers start afresh. One invariant spans the loss, S-LEFT: a committed
-//! entry stays committed if a surviving store has it on disk. If the survivors lose their logs too, one must have applied
-//! it.
+//! entry stays committed if a surviving store has it on disk. If the survivors lose their logs too, one must have
+//! applied it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

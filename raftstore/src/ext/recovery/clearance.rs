@@ -13,7 +13,10 @@ use proto::{
 };
 use storage::{Cf, Engine};
 
-use super::{repair::log_error, salvage::is_majority_removed};
+use super::{
+    repair::{log_error, unknown_peers},
+    salvage::is_majority_removed,
+};
 use crate::{
     config::Config,
     env::{Engines, KnownRegion},
@@ -46,6 +49,15 @@ impl Clearance {
         let replicas = records.into_iter().filter(|record| record.state() != PeerState::Tombstone);
         let pending = replicas.filter_map(|record| record.region).collect();
         Ok(Self { store_id: ident.store_id, largest_id, pending })
+    }
+
+    /// Adds the peers that the scheduler's `regions` list on this store, and that an outdated KV engine does not know.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn add_unknown_peers<E: Engine>(&mut self, kv: &E, regions: &[Region]) -> Result<()> {
+        self.pending.extend(unknown_peers(kv, self.store_id, regions.iter().cloned())?);
+        Ok(())
     }
 
     /// The regions to look up at the scheduler. The repair may run once there is none.

@@ -60,18 +60,30 @@ pub fn reset_log<E: Engine>(kv: &E, replace_log: impl FnOnce() -> storage::Resul
 /// # Errors
 /// Those of the engine.
 pub fn fence_unknown_peers<E: Engine>(kv: &E, store_id: u64, regions: impl Iterator<Item = Region>) -> Result<()> {
+    let records = unknown_peers(kv, store_id, regions)?.into_iter().map(|mut region| {
+        // It has no data, so it must not supersede a replica that has missed its split.
+        region.region_epoch.get_or_insert_default().version = 0;
+        RegionLocalState { region: Some(region), ..Default::default() }
+    });
+    mark_unavailable(kv, records)
+}
+
+/// Those of `regions` whose peer on this store is newer than any that the KV engine knows.
+pub(super) fn unknown_peers<E: Engine>(
+    kv: &E,
+    store_id: u64,
+    regions: impl Iterator<Item = Region>,
+) -> Result<Vec<Region>> {
     let peer_id = |region: &Region| peer_on_store(region, store_id).map(|peer| peer.id);
     let mut unknown = Vec::new();
-    for mut region in regions {
+    for region in regions {
         let own = region_state(kv, region.id)?.unwrap_or_default();
         let newest = own.removed_records.iter().map(|peer| peer.id).chain(own.region.as_ref().and_then(peer_id)).max();
         if peer_id(&region) > newest {
-            // It has no data, so it must not supersede a replica that has missed its split.
-            region.region_epoch.get_or_insert_default().version = 0;
-            unknown.push(RegionLocalState { region: Some(region), ..Default::default() });
+            unknown.push(region);
         }
     }
-    mark_unavailable(kv, unknown.into_iter())
+    Ok(unknown)
 }
 
 /// A key range whose data is copied when a corrupted column family is rebuilt.
