@@ -23,7 +23,7 @@ impl Problem {
     }
 }
 
-/// Requires a complete report with a problem of one of `kinds` on `member`. Without `kinds`, any complete report passes.
+/// Requires a complete report with a problem of one of `kinds` on `member`. Without `kinds`, any complete one passes.
 /// Returns a summary of the report.
 ///
 /// # Errors
