@@ -17,7 +17,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, job: tinykv-store, instance: s1 }
             exp_annotations:
               summary: "The store at s1 does not respond."
-              manual: docs/operate/replace-a-store.md
+              manual: docs/operate/recovery.md#replace-a-store
 
   - interval: 1m
     input_series:
@@ -33,7 +33,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, store: "4" }
             exp_annotations:
               summary: "The scheduler reports that store 4 is disconnected, down or being removed."
-              manual: docs/operate/network-partitions.md#a-store-cannot-reach-the-schedulers
+              manual: docs/operate/faults.md#a-store-cannot-reach-the-schedulers
 
   - interval: 1m
     input_series:
@@ -49,7 +49,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, job: tinykv-scheduler, instance: p1 }
             exp_annotations:
               summary: "The scheduler at p1 does not respond."
-              manual: docs/operate/scheduler-recovery.md#replace-one-scheduler
+              manual: docs/operate/recovery.md#replace-one-scheduler
 
   - interval: 1m
     input_series:
@@ -71,7 +71,7 @@ tests:
           - exp_labels: { severity: critical, cluster: bad }
             exp_annotations:
               summary: "No scheduler is the leader, so no transaction can start."
-              manual: docs/operate/scheduler-recovery.md
+              manual: docs/operate/recovery.md#scheduler-recovery
 
   - interval: 1m
     input_series:
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { severity: critical, cluster: bad }
             exp_annotations:
               summary: "Regions without a leader: 2. Their keys cannot be read or written."
-              manual: docs/operate/disaster-recovery.md
+              manual: docs/operate/recovery.md#disaster-recovery
 
   - interval: 1m
     input_series:
@@ -103,7 +103,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad }
             exp_annotations:
               summary: "Regions with too few live replicas: 2."
-              manual: docs/operate/replace-a-store.md
+              manual: docs/operate/recovery.md#replace-a-store
 
   - interval: 1m
     input_series:
@@ -159,7 +159,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, store: "4" }
             exp_annotations:
               summary: "Store 4 has less than 10% of its disk free."
-              manual: docs/operate/troubleshooting.md#a-full-disk
+              manual: docs/operate/disks.md#a-full-disk
 
   - interval: 1m
     input_series:
@@ -179,7 +179,7 @@ tests:
           - exp_labels: { severity: critical, cluster: bad, job: tinykv-store, instance: s1 }
             exp_annotations:
               summary: "The store at s1 rejects writes because its disk is full."
-              manual: docs/operate/troubleshooting.md#a-full-disk
+              manual: docs/operate/disks.md#a-full-disk
 
   - interval: 1m
     input_series:
@@ -211,7 +211,7 @@ tests:
           - exp_labels: { severity: critical, cluster: bad, job: tinykv-store, instance: s1 }
             exp_annotations:
               summary: "The store at s1 has corrupted replicas that have not been replaced."
-              manual: docs/operate/disk-corruption.md
+              manual: docs/operate/disks.md#corruption
 
   - interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, job: tinykv-store, instance: s1 }
             exp_annotations:
               summary: "The store at s1 holds quarantined data."
-              manual: docs/operate/disk-corruption.md#quarantined-data
+              manual: docs/operate/disks.md#quarantined-data
 
   - interval: 1m
     input_series:

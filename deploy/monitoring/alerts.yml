@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The store at {{ $labels.instance }} does not respond."
-          manual: docs/operate/replace-a-store.md
+          manual: docs/operate/recovery.md#replace-a-store
 
       # Also covers a store that Prometheus reaches and the scheduler does not.
       - alert: TinyKVStoreDisconnected
@@ -18,7 +18,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The scheduler reports that store {{ $labels.store }} is disconnected, down or being removed."
-          manual: docs/operate/network-partitions.md#a-store-cannot-reach-the-schedulers
+          manual: docs/operate/faults.md#a-store-cannot-reach-the-schedulers
 
       - alert: TinyKVSchedulerDown
         expr: up{job="tinykv-scheduler"} == 0
@@ -26,7 +26,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The scheduler at {{ $labels.instance }} does not respond."
-          manual: docs/operate/scheduler-recovery.md#replace-one-scheduler
+          manual: docs/operate/recovery.md#replace-one-scheduler
 
       # A scheduler that does not respond counts as 0.
       - alert: TinyKVNoSchedulerLeader
@@ -35,7 +35,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No scheduler is the leader, so no transaction can start."
-          manual: docs/operate/scheduler-recovery.md
+          manual: docs/operate/recovery.md#scheduler-recovery
 
       # A new scheduler leader needs up to one region heartbeat interval to learn the leaders.
       - alert: TinyKVRegionsLeaderless
@@ -44,7 +44,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Regions without a leader: {{ $value }}. Their keys cannot be read or written."
-          manual: docs/operate/disaster-recovery.md
+          manual: docs/operate/recovery.md#disaster-recovery
 
       # The excluded kinds raise TinyKVRegionsLeaderless.
       - alert: TinyKVCriticalProblem
@@ -64,7 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Regions with too few live replicas: {{ $value }}."
-          manual: docs/operate/replace-a-store.md
+          manual: docs/operate/recovery.md#replace-a-store
 
       - alert: TinyKVNeedsAttention
         expr: max by (cluster) (tinykv_scheduler_problems{for="people"}) > 0
@@ -91,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Store {{ $labels.store }} has less than 10% of its disk free."
-          manual: docs/operate/troubleshooting.md#a-full-disk
+          manual: docs/operate/disks.md#a-full-disk
 
       # Both values are 0 if storage.reserve-space is 0.
       - alert: TinyKVDiskFull
@@ -100,7 +100,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The store at {{ $labels.instance }} rejects writes because its disk is full."
-          manual: docs/operate/troubleshooting.md#a-full-disk
+          manual: docs/operate/disks.md#a-full-disk
 
       - alert: TinyKVWriteStalls
         expr: rate(tinykv_engine_write_stall_seconds_total[5m]) > 0.1
@@ -116,7 +116,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The store at {{ $labels.instance }} has corrupted replicas that have not been replaced."
-          manual: docs/operate/disk-corruption.md
+          manual: docs/operate/disks.md#corruption
 
       - alert: TinyKVQuarantinedData
         expr: tinykv_quarantined_sets > 0
@@ -124,7 +124,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The store at {{ $labels.instance }} holds quarantined data."
-          manual: docs/operate/disk-corruption.md#quarantined-data
+          manual: docs/operate/disks.md#quarantined-data
 
       # The safe point is 0 in a cluster that has never run GC.
       - alert: TinyKVGCSafePointStuck

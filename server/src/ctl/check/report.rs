@@ -114,7 +114,7 @@ fn remedy(comparison: &Comparison, leader: Option<Peer>) -> (&'static str, Vec<S
     let with = |verdict: Verdict| comparison.replicas.iter().filter(move |it| it.1 == verdict).map(|it| it.0);
     let Some(intact) = with(Verdict::Consistent).find(|peer| peer.role() != PeerRole::Learner) else {
         let advice = "No majority shows which replica is right. Remove none yet, and follow \"Without a majority\" in \
-                      docs/operate/consistency-check.md.";
+                      docs/operate/disks.md.";
         return (advice, Vec::new());
     };
     let command = |verb, peer: Peer| format!("tinykv-ctl region {verb} {} {}", comparison.region.id, peer.store_id);
