@@ -129,7 +129,7 @@ impl Client {
         let feed = Feed::in_keyspace(self.keyspace_id(), self.scheduler().cluster_id(), range, since, old_values);
         let driver = feed.map(|feed| Driver::new(self.sender().clone(), feed));
         let timeout = HOLD_PATIENCE + self.scheduler().connection.path().slack();
-        let hold = FeedHold::new(self.maintenance_with(timeout), name, since);
+        let hold = FeedHold::new(self.tolerating_slow_disks().maintenance_with(timeout), name, since);
         let task = tokio::spawn(async move {
             let Some(driver) = driver else { return };
             let run = async {

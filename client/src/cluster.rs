@@ -30,6 +30,8 @@ use crate::store_links::{Link, Links, StoreChannel};
 
 /// The default timeout of a call.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// Enough for several commits on disks whose syncs take seconds.
+const SLOW_DISK_GRACE: Duration = Duration::from_secs(25);
 /// How long a call waits for the current address of a store whose last address is known.
 const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
@@ -180,6 +182,13 @@ impl Client {
     /// that the keyspace exists and is enabled.
     pub fn in_keyspace_id(&self, id: Option<u32>) -> Self {
         Self { sender: self.sender.clone().in_keyspace(id) }
+    }
+
+    /// A client whose calls stop retrying at their timeout, but wait for responses for 25 seconds longer. With a short
+    /// timeout, it reports an outage early and still works on slow disks.
+    #[must_use]
+    pub fn tolerating_slow_disks(&self) -> Self {
+        Self { sender: self.sender.clone().with_grace(SLOW_DISK_GRACE) }
     }
 
     /// Lets the calls of this client and its clones outlast their timeout, for up to ten minutes, while a request

@@ -6,6 +6,7 @@
 //!
 //! A client with forwarding that reaches only followers has one of them forward its requests, and returns to the leader when it can.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
@@ -22,13 +23,14 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::BoxFuture;
+use crate::attempt::while_leading;
 use crate::backoff::Backoff;
 use crate::choice::{choose_cluster, foreign};
 use crate::discovery::{Endpoints, Found, KEEPALIVE, Leader, discover};
 use crate::error::{Error, Result};
 use crate::link::Path;
 
-/// One attempt of one call, on a path without delay.
+/// How long an attempt waits for a silent scheduler, on a path without delay.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Calls ride out so long without a scheduler. Another one may lead after one second, and nobody should wait for much longer than that.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
@@ -187,6 +189,15 @@ impl Connection {
         self.leader.read().unwrap_or_else(PoisonError::into_inner).path.clone()
     }
 
+    /// Waits for a `call` to the current leader, while that confirms that it leads.
+    async fn attempt<T, E>(
+        &self,
+        call: Pin<&mut impl Future<Output = std::result::Result<T, E>>>,
+    ) -> Option<std::result::Result<T, E>> {
+        let leader = self.leader.read().unwrap_or_else(PoisonError::into_inner).clone();
+        while_leading(leader.path.clone(), call, move || leader.confirm()).await
+    }
+
     /// The limit of a call with all its retries.
     pub(crate) fn timeout(&self) -> Duration {
         self.endpoints.timeout()
@@ -310,7 +321,8 @@ impl Connection {
         self.look_again().await;
         let mut attempt = 1;
         loop {
-            let error = match self.path().timeout(CALL_TIMEOUT, Box::pin(send(self.leader(), request.clone()))).await {
+            let result = self.attempt(Box::pin(send(self.leader(), request.clone())).as_mut()).await;
+            let error = match result {
                 Some(Ok(response)) => match response.get_ref().header().map_or(0, |header| header.cluster_id) {
                     // A scheduler serves `GetMembers` and the etcd API to clients of any cluster.
                     other if other != 0 && other != self.cluster_id => {

@@ -128,6 +128,7 @@
 
 #![deny(missing_docs)]
 
+mod attempt;
 mod backoff;
 mod change_feed;
 mod choice;

@@ -20,7 +20,7 @@ use crate::timestamps::Timestamps;
 
 /// A client of the scheduler (PD in TiKV), for stores and administration tools. Clones share one connection.
 ///
-/// It follows the schedulers' leader. Each attempt has a timeout of three seconds, or more on a slow link, and
+/// It follows the schedulers' leader. An attempt ends after three seconds of silence, or more on a slow link, and
 /// transport failures are retried for about five seconds, so a request may be executed twice.
 /// Any call can fail with such an [`Error`], besides those
 /// that it lists. Region keys are in the [encoding of region boundaries](client_core::Layout::place).

@@ -92,7 +92,7 @@ impl Ctl {
     pub async fn connect(endpoints: Vec<String>, security: &security::Settings) -> Result<Self> {
         let ctl = Self::open(endpoints, security, None).await?;
         ctl.client.wait_for_transfers();
-        Ok(ctl)
+        Ok(Self { client: ctl.client.tolerating_slow_disks(), ..ctl })
     }
 
     /// Like [`Ctl::connect`], with `timeout` as a strict limit for connecting and for each later call.

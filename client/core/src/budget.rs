@@ -78,6 +78,8 @@ pub struct Budget {
     progress: Option<Arc<AtomicU64>>,
     /// The time before the deadline that is kept for a later step.
     pub(crate) reserve: Duration,
+    /// The time after the timeout in which the call still waits, but does not retry.
+    pub(crate) grace: Duration,
     /// The cause of the last retry.
     last: String,
     /// The attempts that were abandoned for another leader.
@@ -124,6 +126,7 @@ impl Budget {
             ends: began.saturating_add(time),
             progress: None,
             reserve: Duration::ZERO,
+            grace: Duration::ZERO,
             last: String::new(),
             abandoned: 0,
             is_long_running: false,
@@ -139,12 +142,18 @@ impl Budget {
 
     /// A budget with the same deadline, whose backoff starts over.
     pub(crate) fn rest(&self, cluster: &impl Cluster) -> Self {
-        Self::new(cluster, self.left(cluster.now()))
+        let left = self.left(cluster.now());
+        let grace = self.grace.min(left.saturating_sub(self.timeout / 2));
+        Self { grace, ..Self::new(cluster, left - grace) }
     }
 
     fn deadline(&self) -> Duration {
+        self.timeout_at().saturating_add(self.grace).saturating_sub(self.reserve)
+    }
+
+    fn timeout_at(&self) -> Duration {
         let progress = self.progress.as_ref().map_or(0, |micros| micros.load(Ordering::Relaxed));
-        self.ends.max(Duration::from_micros(progress).saturating_add(self.timeout)).saturating_sub(self.reserve)
+        self.ends.max(Duration::from_micros(progress).saturating_add(self.timeout))
     }
 
     pub(crate) fn left(&self, now: Duration) -> Duration {
@@ -240,7 +249,7 @@ impl Budget {
 
     fn check_at(&mut self, time: Duration, last: &str) -> Result<()> {
         last.clone_into(&mut self.last);
-        match time > self.deadline() {
+        match time > self.deadline().min(self.timeout_at()) {
             true => Err(Error::TimedOut { spent: self.account(), last: last.to_owned() }),
             false => Ok(()),
         }

@@ -68,6 +68,7 @@ pub struct Sender<C> {
     regions: Arc<RegionCache>,
     /// The time for one call.
     patience: Duration,
+    grace: Duration,
     replica: Replica,
     keyspace: Option<u32>,
     is_for_flashback: bool,
@@ -86,6 +87,7 @@ impl<C: Cluster> Sender<C> {
             cluster,
             regions: Arc::default(),
             patience,
+            grace: Duration::ZERO,
             replica: Replica::Leader,
             keyspace: None,
             is_for_flashback: false,
@@ -139,7 +141,15 @@ impl<C: Cluster> Sender<C> {
 
     /// Creates the budget of a call that begins now.
     pub fn budget(&self) -> Budget {
-        Budget::new(&*self.cluster, self.patience)
+        let mut budget = Budget::new(&*self.cluster, self.patience);
+        budget.grace = self.grace;
+        budget
+    }
+
+    /// The same sender, whose calls stop retrying at their timeout, but wait for responses for `grace` longer.
+    #[must_use]
+    pub fn with_grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
     }
 
     /// Gets a timestamp from the scheduler, retrying within `budget`.

@@ -44,7 +44,7 @@ struct Flags {
     #[arg(long, global = true, value_name = "TIME", num_args = 0..=1, default_missing_value = "2")]
     #[arg(require_equals = true, value_parser = durations::interval)]
     watch: Option<u64>,
-    /// The limit for connecting, and for each call with its retries [default: 5s, and longer on a slow link].
+    /// The limit for connecting, and for each call with its retries [default: 5s, and longer on a slow link or disk].
     #[arg(long, global = true, value_name = "TIME", value_parser = durations::timeout)]
     timeout: Option<u64>,
     #[command(flatten)]

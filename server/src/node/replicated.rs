@@ -152,7 +152,7 @@ pub async fn start<E: Engine>(
     let collector = Collector {
         store: service.transactions().store().clone(),
         router: router.clone(),
-        client,
+        client: client.tolerating_slow_disks(),
         time,
         engine: extras.iter().find(|(name, _)| *name == "kv").map(|(_, engine)| engine.clone()),
         config: config.gc.clone(),

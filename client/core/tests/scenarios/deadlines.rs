@@ -34,6 +34,7 @@ struct State {
     service_time: Duration,
     busy_until: Duration,
     is_transferring: bool,
+    grace: Duration,
     undetermined_responses: usize,
     /// Whether a store has received a request that makes a write take effect.
     may_be_applied: bool,
@@ -184,8 +185,9 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
 
 /// Runs a call to its end, and returns its result and the final state.
 fn run(name: &str, state: State) -> (Result<()>, State) {
+    let grace = state.grace;
     let world = Arc::new(World(Mutex::new(state)));
-    let mut running = pin!(call(name, Sender::new(world.clone(), TIMEOUT)));
+    let mut running = pin!(call(name, Sender::new(world.clone(), TIMEOUT).with_grace(grace)));
     loop {
         let polled = running.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut state = world.state();
@@ -252,4 +254,17 @@ fn a_transfer_extends_the_deadline_for_ten_minutes_at_most() {
     assert!(run("two phases", slow(100)).0.is_ok());
     let (result, state) = run("put", slow(1000));
     assert!(matches!(result, Err(Error::Undetermined(_))) && state.now == 600 * SECOND, "{result:?}");
+}
+
+#[test]
+fn a_grace_period_extends_waits_but_not_retries() {
+    let lenient = || State { grace: 25 * SECOND, ..Default::default() };
+    for name in ["put", "one phase", "two phases"] {
+        let (result, _) = run(name, State { service_time: 12 * SECOND, ..lenient() });
+        assert!(result.is_ok(), "{name}: {result:?}");
+    }
+    let (result, state) = run("put", State { undetermined_responses: usize::MAX, ..lenient() });
+    assert!(result.is_err() && state.now <= TIMEOUT, "{result:?} at {:?}", state.now);
+    let (result, state) = run("put", State { service_time: 100 * SECOND, ..lenient() });
+    assert!(matches!(result, Err(Error::Undetermined(_))) && state.now == 35 * SECOND, "{result:?}");
 }
