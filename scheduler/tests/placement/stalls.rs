@@ -46,7 +46,7 @@ proptest! {
         if fails_over {
             world.run(delay % 20);
             world.park.succeed();
-world.progress_ms = world.park.now_ms; // The new leader measures again.
+            world.progress_ms = world.park.now_ms; // The new leader measures again.
         }
         world.run_until(60, Faulty::is_repaired);
         world.faults.clear();
