@@ -29,6 +29,10 @@ use crate::{Error, Result};
 
 /// How `KIND` starts; the number is [`proto::format::CURRENT`].
 const FORMAT: &str = "tinykv-data 4";
+/// The format of a directory from its first repair on. Other directories keep [`FORMAT`], and so their way back.
+const REPAIR_FORMAT: &str = "tinykv-data 5";
+/// The number in [`REPAIR_FORMAT`].
+const NEWEST_FORMAT: u64 = 5;
 /// The records of earlier formats need no conversion, so only the number changes, in [`DataDir::mark_complete`].
 const EARLIER_FORMATS: [&str; 3] = ["tinykv-data 1", "tinykv-data 2", "tinykv-data 3"];
 
@@ -108,7 +112,8 @@ impl DataDir {
         }
         // Looked at again under the lock: another process may have made the folder in the meantime.
         let state = check(path, kind)?;
-        let has_current_format = fs::read_to_string(path.join("KIND")).is_ok_and(|text| text.starts_with(FORMAT));
+        let has_current_format = fs::read_to_string(path.join("KIND"))
+            .is_ok_and(|text| text.starts_with(FORMAT) || text.starts_with(REPAIR_FORMAT));
         let dir = Self { path: path.to_path_buf(), kind, state, has_current_format, _lock: lock };
         if !matches!(state, State::Complete(_)) {
             dir.write_kind("creating")?;
@@ -158,8 +163,18 @@ impl DataDir {
     }
 
     fn write_kind(&self, state: &str) -> Result<()> {
-        replace_file(&self.path, "KIND", &format!("{FORMAT} {} {state}\n", self.kind.name()))
+        let is_repaired = fs::read_to_string(self.path.join("KIND")).is_ok_and(|text| text.starts_with(REPAIR_FORMAT));
+        let format = if is_repaired { REPAIR_FORMAT } else { FORMAT };
+        replace_file(&self.path, "KIND", &format!("{format} {} {state}\n", self.kind.name()))
     }
+}
+
+/// Raises the format of a locked directory, before a repair writes what earlier releases would not maintain.
+#[cfg(any(feature = "rocksdb", test))]
+pub(crate) fn raise_format_for_repair(data: &Path) -> Result<()> {
+    let text = fs::read_to_string(data.join("KIND")).map_err(Error::io("read", &data.join("KIND")))?;
+    let rest = EARLIER_FORMATS.iter().chain([&FORMAT]).find_map(|format| text.strip_prefix(format));
+    rest.map_or(Ok(()), |rest| replace_file(data, "KIND", &format!("{REPAIR_FORMAT}{rest}")))
 }
 
 /// Puts a file into a folder, in place of an older one: a crash leaves the one or the other, whole.
@@ -195,11 +210,10 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
         );
     }
     // Checked first, because a later format may have any other fields.
-    if let Some(found) = format_of(&text).filter(|found| *found > proto::format::CURRENT.into()) {
+    if let Some(found) = format_of(&text).filter(|found| *found > NEWEST_FORMAT) {
         return refuse(format!(
             "a newer version of tinykv-server wrote it in data format {found}, and this version reads formats up to \
-             {}; run the newer version, or restore a backup from before the upgrade",
-            proto::format::CURRENT
+             {NEWEST_FORMAT}; run the newer version, or restore a backup from before the upgrade"
         ));
     }
     let unknown = || {
@@ -211,7 +225,11 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     };
     // Without its final newline the record was cut short, and what is left of it may mean something else.
     let line = text.strip_suffix('\n').unwrap_or("");
-    let record = EARLIER_FORMATS.iter().chain([&FORMAT]).find_map(|format| line.strip_prefix(format)).unwrap_or("");
+    let record = EARLIER_FORMATS
+        .iter()
+        .chain([&FORMAT, &REPAIR_FORMAT])
+        .find_map(|format| line.strip_prefix(format))
+        .unwrap_or("");
     let words: Vec<&str> = record.split_whitespace().collect();
     let (found, state) = match words[..] {
         [found, "creating"] => (found, State::Creating),
@@ -346,6 +364,15 @@ mod tests {
     }
 
     #[test]
+    fn a_repair_raises_the_format_for_good() {
+        let tmp = tempfile::tempdir().unwrap();
+        complete(tmp.path(), Kind::Replicated);
+        raise_format_for_repair(tmp.path()).unwrap();
+        DataDir::open(tmp.path(), Kind::Replicated).unwrap().mark_complete(None).unwrap();
+        assert_eq!(fs::read_to_string(tmp.path().join("KIND")).unwrap(), "tinykv-data 5 replicated complete\n");
+    }
+
+    #[test]
     fn a_folder_is_used_by_one_process_at_a_time() {
         let tmp = tempfile::tempdir().unwrap();
         let path = tmp.path().join("a/b");
@@ -410,7 +437,7 @@ mod tests {
 
     #[test]
     fn a_directory_of_a_future_format_is_refused_as_newer_and_left_unchanged() {
-        for (format, rest) in [(5, &b" replicated complete\n"[..]), (41, b" tiered zone a\nkey \xff"), (6, b"\n")] {
+        for (format, rest) in [(6, &b" replicated complete\n"[..]), (41, b" tiered zone a\nkey \xff"), (7, b"\n")] {
             let tmp = tempfile::tempdir().unwrap();
             let kind = [format!("tinykv-data {format}").as_bytes(), rest].concat();
             fs::write(tmp.path().join("KIND"), &kind).unwrap();

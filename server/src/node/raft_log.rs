@@ -21,7 +21,7 @@ use super::open::{blocking, open_engine};
 use super::registration::{check_age_of, random};
 use super::repair::{REPORTED, read_note, remove_marker};
 use super::starts::{Starts, first_step};
-use crate::data_dir::{DataDir, NOTE, RAFT_LOG, replace_file};
+use crate::data_dir::{DataDir, NOTE, RAFT_LOG, raise_format_for_repair, replace_file};
 use crate::{Error, Result};
 
 /// Opens the Raft engine. If its log is lost, waits until it may be replaced.
@@ -47,6 +47,7 @@ pub(super) async fn open(
             let mut clearance = Clearance::for_log(kv).map_err(raftstore_error)?;
             clearance.add_unknown_peers(kv, &regions).map_err(raftstore_error)?;
             gate.wait(clearance, &format!("its Raft log is corrupted: {damage}")).await?;
+            raise_format_for_repair(&data)?;
             fence_unknown_peers(kv, gate.store_id, regions.into_iter()).map_err(raftstore_error)?;
             let (data, kv, log) = (data.clone(), kv.clone(), gate.log.clone());
             blocking(move || reset(&data, kv, options, last_start, &log)).await?
@@ -94,6 +95,7 @@ fn verify(data: &Path, kv: RocksEngine, options: RocksOptions, store_id: u64) ->
     // These checks do not read every block. The next start tries the log again, in case the file was restored: an
     // unreadable block is reported whenever it is needed, so nothing is forgotten silently.
     if note.is_some_and(|note| note == RAFT_LOG || is_loss_accepted(data)) {
+        raise_format_for_repair(data)?;
         replace_file(data, NOTE, REPORTED)?;
         return lost("had unreadable data in the last run");
     }

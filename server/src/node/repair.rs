@@ -33,10 +33,10 @@ use storage::{Cf, RocksEngine, RocksOptions};
 use super::addresses::was_only_store;
 use super::bootstrap::raftstore_error;
 use super::kept_engines;
-use crate::data_dir::{DataDir, NOTE, RAFT_LOG, replace_file};
+use crate::data_dir::{DataDir, NOTE, RAFT_LOG, raise_format_for_repair, replace_file};
 use crate::{Error, Result};
 
-/// The note of a corrupted Raft log, after a start has reported it. To earlier releases it names no file.
+/// The note of a corrupted Raft log, after a start has reported it.
 pub(super) const REPORTED: &str = "raft-reported";
 
 /// Did damage end the store that the next start can get rid of? Then it is noted.
@@ -85,6 +85,7 @@ pub(super) fn repair_kv(dir: &DataDir, options: RocksOptions, log: &Logger) -> R
     let Some(table) = read_note(dir.path())?.filter(|note| note != RAFT_LOG && note != REPORTED) else { return Ok(()) };
     let lost = survey(dir, &table, options.clone())?;
     if !lost.is_empty() {
+        raise_format_for_repair(dir.path())?;
         kept_engines::keep(dir.path(), &Vec::from_iter(lost.iter().flat_map(|it| &it.region).map(|region| region.id)))?;
     }
     renew_family(dir, &table, &lost, options, log)?;

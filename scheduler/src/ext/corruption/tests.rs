@@ -197,9 +197,7 @@ fn a_sole_replica_with_a_new_log_may_report_a_lower_term() {
 fn stores_that_await_their_repair_are_not_reported_as_silent() {
     let (mut cluster, _) = cluster();
     for store_id in 1..=3 {
-        let mut report = proto::healthpb::StoreHealth::default();
-        report.store_id = store_id;
-        cluster.report_health(report).unwrap();
+        cluster.report_health(proto::healthpb::StoreHealth { store_id, ..Default::default() }).unwrap();
     }
     for second in 1..60 {
         for store_id in 1..=3 {

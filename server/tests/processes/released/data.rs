@@ -92,6 +92,11 @@ async fn data_of_format_4_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn data_of_format_5_opens() {
+    opens("format-5").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn data_of_aacd2bc2_opens() {
     opens("aacd2bc2").await;
 }
