@@ -28,6 +28,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (1_500_990, "a conf change behind a pending split probes its quorum too"),
         // Errors of the simulator itself.
         (5, "one slow sync may cover an entry and its truncation"),
+        (1_457, "a transaction may time out while it waits for its start timestamp"),
         (502_489, "a region may wait for a replica that a full store has yet to create"),
         (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),
         (803_198, "an outage ends if the newest configuration needs the store"),

@@ -33,7 +33,7 @@ pub(super) async fn with_client(client: &mut Client) {
 /// Writes a new value to all `keys` in one transaction. Returns the value.
 pub(super) async fn write(client: &mut Client, keys: &[Bytes]) -> Result<Bytes> {
     let process = &mut client.process;
-    let mut txn = program::begin(process).await.expect("invariant: the simulated timestamp oracle does not fail");
+    let mut txn = program::begin(process).await?;
     let (start_ts, width) = (txn.start_ts(), if process.rng.chance(200) { 300 } else { 0 });
     let value = row_of(format!("0@{:.<width$}", time(start_ts)));
     for key in keys {
