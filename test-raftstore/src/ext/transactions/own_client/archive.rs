@@ -68,7 +68,7 @@ impl Archive {
     }
 
     async fn write(&mut self) {
-        let Some(mut txn) = begin(&mut self.process).await else { return };
+        let Ok(mut txn) = begin(&mut self.process).await else { return };
         let (start_ts, mut contents) = (txn.start_ts(), self.at(u64::MAX));
         for key in self.live.clone().map(key) {
             let value = Bytes::from(format!("{start_ts:-<80}"));

@@ -10,7 +10,7 @@ use super::{Process, World};
 use crate::snapshot_isolation::Read;
 
 pub(super) async fn transfer(process: &mut Process, workload: &Workload) {
-    let Some(mut txn) = begin(process).await else { return };
+    let Ok(mut txn) = begin(process).await else { return };
     let start_ts = txn.start_ts();
     let keys = workload.two_accounts(&mut process.rng);
     let Ok(values) = read(process, &mut txn, &keys).await else { return txn.rollback().await };

@@ -34,7 +34,7 @@ pub(in crate::ext::transactions) fn loaded_keys() -> impl Iterator<Item = Bytes>
 /// Copies all transactional data again and again, until the run ends.
 pub(in crate::ext::transactions) async fn copy(mut process: Process, workload: Rc<Workload>) {
     while !process.desk.is_closed() {
-        let Some(ts) = begin(&mut process).await.map(|txn| txn.start_ts()) else { continue };
+        let Ok(ts) = begin(&mut process).await.map(|txn| txn.start_ts()) else { continue };
         let copied = copy_at(&mut process, ts).await;
         process.count("bulk copy", &copied);
         let Ok(pairs) = copied else {

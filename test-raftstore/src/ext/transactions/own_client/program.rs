@@ -34,16 +34,16 @@ pub(super) fn draw_mode(rng: &mut SeededRng) -> Mode {
 }
 
 /// Begins a transaction, and adds it to the history.
-pub(crate) async fn begin(process: &mut Process) -> Option<Transaction<World>> {
+pub(crate) async fn begin(process: &mut Process) -> Result<Transaction<World>, Error> {
     let began = process.desk.history().stamp();
-    let txn = process.transactions().begin(draw_mode(&mut process.rng)).await.ok()?;
+    let txn = process.transactions().begin(draw_mode(&mut process.rng)).await?;
     process.desk.history().begin(Record {
         client: process.client,
         start_ts: txn.start_ts(),
         began,
         ..Record::default()
     });
-    Some(txn)
+    Ok(txn)
 }
 
 /// Commits a transaction, and notes in the history what the client was told.
@@ -73,7 +73,7 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
         3..18 => return run_retried(process, keys, Calls::Random).await,
         _ => {}
     }
-    let Some(mut txn) = begin(process).await else { return };
+    let Ok(mut txn) = begin(process).await else { return };
     let mut model = Model::new(process, keys, txn.start_ts());
     model.make_calls(&mut txn).await;
     match model.process.rng.below(100) {
