@@ -6,7 +6,7 @@
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 use proto::{
-    Extended,
+    EpochVersion, Extended,
     metapb::{Region, Store},
     raft_serverpb::{PeerState, RegionLocalState, StoreIdent},
     recoverypb::{GcState, RestoreRequest},
@@ -54,7 +54,9 @@ impl Report {
         let states = region_states(kv)?;
         let has_peer = |state: &RegionLocalState| match state.state() {
             PeerState::Normal | PeerState::Applying | PeerState::Merging => true,
-            PeerState::Tombstone | PeerState::Unavailable => false,
+            // It may be salvaged or reinstated. A fenced peer has no version, and never had data here.
+            PeerState::Unavailable => state.region.as_ref().is_some_and(|region| EpochVersion::of(region).get() > 0),
+            PeerState::Tombstone => false,
         };
         Ok(Self {
             cluster_id: ident.cluster_id,
