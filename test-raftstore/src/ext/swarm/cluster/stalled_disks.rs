@@ -19,7 +19,6 @@ use storage::{Cf, Modify};
 use super::{Pace, note, now_ms};
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -50,6 +49,7 @@ enum Phase {
     Before,
     Mixed { until_ms: u64 },
     Settling,
+    TrialDue,
     Trial,
     Done,
 }
@@ -193,13 +193,10 @@ impl Workload for StalledDisks {
                 self.earlier = self.stall.take().and_then(|stall| Some((stall.victim?, until_ms)));
                 self.phase = Phase::Settling;
             }
-            Phase::Settling
-                if sim.phase == RunPhase::Settling && unhealthy_stores(sim).count() == 0 && sim.has_settled() =>
-            {
+            Phase::TrialDue => {
                 self.phase = if allows_trial(sim) { Phase::Trial } else { Phase::Done };
                 if self.phase == Phase::Trial {
                     self.begin(sim);
-                    sim.settings.heal_limit += 1_000 * (SLOW_BOUND_MS + RECOVERY_MS);
                 }
             }
             Phase::Trial => {
@@ -214,10 +211,20 @@ impl Workload for StalledDisks {
         Ok(())
     }
 
+    /// Epilogues run one at a time. In `step`, `has_settled` would not see the faults of other workloads.
+    fn begin_epilogue(&mut self, sim: &Simulation) -> Option<u64> {
+        if self.phase != Phase::Settling {
+            return None;
+        }
+        self.phase = Phase::TrialDue;
+        let elapsed = sim.clock.now().as_micros() - sim.heal_at.as_micros();
+        Some(sim.settings.heal_limit.saturating_sub(elapsed) + 1_000 * (SLOW_BOUND_MS + RECOVERY_MS))
+    }
+
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
         let reason = match unhealthy_stores(sim).next() {
             Some(store) => format!("store {store} still reports a slow or hung disk"),
-            None if self.stall.is_none() => return None,
+            None if self.stall.is_none() && self.phase != Phase::TrialDue => return None,
             None => "a disk is still stalled".to_owned(),
         };
         Some(("L-DISK", reason))
