@@ -219,6 +219,20 @@ fn an_older_file_that_ends_early_ends_the_replay() {
 }
 
 #[test]
+fn a_record_that_a_full_disk_cut_short_before_a_flush_is_no_corruption() {
+    let [db, twin] = [(); 2].map(|()| Database::new(RocksOptions::kv()));
+    db.put("synced", 10, Sync);
+    let earlier = db.wal();
+    db.switch_wal();
+    twin.put("failed", 100, Sync);
+    let record = fs::read(twin.wal()).unwrap();
+    for written in [3, 9, 100] {
+        db.assert_opens(&earlier, |wal| wal.extend_from_slice(&record[..written]));
+    }
+    db.assert_refused(&earlier, |wal| wal.truncate(wal.len() - 9));
+}
+
+#[test]
 fn a_missing_file_is_refused_and_nothing_changes() {
     for db in presets().map(Database::new) {
         let mut needed = vec![db.manifest(), "CURRENT".into(), db.wal()];

@@ -55,13 +55,24 @@ pub(super) fn is_padding(rest: &[u8]) -> bool {
     rest.len() < HEADER || (rest.len() < RECYCLABLE_HEADER && rest[LENGTH..HEADER] == [0; 3])
 }
 
+/// Whether the file, which is only appended to, ends within the fragment at `start`.
+pub(super) fn is_cut_short(block: &[u8], start: usize) -> bool {
+    claimed_end(block, start).is_none_or(|end| block.len() < end && end <= BLOCK)
+}
+
+fn claimed_end(block: &[u8], start: usize) -> Option<usize> {
+    let length = block.get(start + LENGTH..)?.first_chunk()?;
+    Some(start + HEADER + usize::from(u16::from_le_bytes(*length)))
+}
+
 /// Whether a power loss explains the invalid fragment at `start`, in a file that is only appended to: the file ends
 /// within it, or its part of some sector is blank.
 pub(super) fn may_be_torn(block: &[u8], start: usize) -> bool {
-    let Some(&[low, high]) = block.get(start + LENGTH..start + TYPE) else { return true };
-    let end = start + HEADER + usize::from(u16::from_le_bytes([low, high]));
+    let Some(end) = claimed_end(block, start).filter(|end| *end <= block.len()) else {
+        return is_cut_short(block, start);
+    };
     let is_blank = |sector: usize| block[sector.max(start)..block.len().min(sector + SECTOR)].iter().all(|it| *it == 0);
-    if end > block.len() { end <= BLOCK } else { (start - start % SECTOR..end).step_by(SECTOR).any(is_blank) }
+    (start - start % SECTOR..end).step_by(SECTOR).any(is_blank)
 }
 
 /// Whether RocksDB takes these bytes for a recyclable header, valid or not.

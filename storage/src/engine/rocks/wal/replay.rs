@@ -44,7 +44,8 @@ pub(super) struct Replay<'a> {
     end: Option<Position>,
     /// Whether a single changed byte has ended it.
     is_flipped: bool,
-    /// Whether invalid bytes have ended it, in a file that is not recycled.
+    /// Whether invalid bytes have ended it, in a file that is not recycled. A last record that is only cut short does
+    /// not count: a full disk leaves one, and RocksDB then flushes the file's column families one at a time.
     is_end_appended: bool,
     is_corrupted: bool,
     cuts: Vec<Position>,
@@ -101,7 +102,7 @@ impl<'a> Replay<'a> {
         let kept = self.replayed.filter(|(file, _)| *file == number).map_or(0, |(_, offset)| offset);
         // RocksDB never switches away from an empty file.
         if self.file.partial.is_some() || self.replayed == Some((number, 0)) {
-            self.skip(kept);
+            self.end.get_or_insert((number, kept));
             self.is_corrupted |= kept == 0 && self.is_synced(number);
         }
         self.cuts.extend((kept < len).then_some((number, kept)));
@@ -146,6 +147,9 @@ impl<'a> Replay<'a> {
             } else if may_continue && fragment::undo_flip(block, at, file) {
                 (self.end, self.is_flipped, self.file.is_begun) = (Some((file, offset)), true, true);
             } else {
+                if fragment::is_cut_short(block, at) {
+                    self.end.get_or_insert((file, offset));
+                }
                 self.skip(offset);
                 // Searching byte by byte is slow, and a recycled file has megabytes of stale blocks. Far from the
                 // invalid record it suffices that every block begins with a fragment.
