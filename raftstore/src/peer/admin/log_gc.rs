@@ -43,6 +43,8 @@ pub(crate) struct LogBounds {
 #[derive(Debug, Default)]
 pub(crate) struct LogGc {
     held_back: u32,
+    /// The term and index of the last `CompactLog` entry that a tick proposed.
+    last_tick_proposal: (u64, u64),
     /// Entries before this index are deleted on disk. It is 0 after a restart, which only repeats deletions.
     deleted_to: u64,
     deleting: bool,
@@ -139,6 +141,10 @@ impl<E: Engine> Peer<E> {
         if !self.is_leader() {
             return;
         }
+        // One compaction at a time. If commits are slower than ticks, repeats would pile up ahead of clients' writes.
+        if (self.node.raft.term(), self.applied_index()) < self.log_gc.last_tick_proposal {
+            return;
+        }
         let needed_after = self.needed_after_snapshots();
         let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
         let bounds = LogBounds {
@@ -154,6 +160,9 @@ impl<E: Engine> Peer<E> {
         let compact_log = Some(CompactLogRequest { compact_index: to, compact_term: term, ..Default::default() });
         let cmd_type = AdminCmdType::CompactLog as i32;
         self.propose_admin(AdminRequest { cmd_type, compact_log, ..Default::default() }, Waiting::Nobody);
+        if self.node.raft.last_index() > bounds.last {
+            self.log_gc.last_tick_proposal = (self.node.raft.term(), self.node.raft.last_index());
+        }
     }
 
     /// The worker has deleted the entries before `to`.
