@@ -272,8 +272,9 @@ impl<C: Cluster> Sender<C> {
         budget: &mut Budget,
     ) -> Result<Option<T>> {
         let Some((peer, context)) = self.target(region, Context::default(), budget).await? else { return Ok(None) };
-        let request = pin!(send(peer.store_id, region.context(peer, context)));
-        let sent = self.response(region, peer.store_id, request, budget).await?;
+        // Boxed, because unoptimised callers keep several copies of this future on the stack.
+        let mut request = Box::pin(send(peer.store_id, region.context(peer, context)));
+        let sent = self.response(region, peer.store_id, request.as_mut(), budget).await?;
         self.conclude(region, peer, sent, budget).await
     }
 

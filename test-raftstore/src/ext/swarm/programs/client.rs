@@ -123,7 +123,7 @@ impl Client {
     ) -> Result<T> {
         let permille = if self.process.desk.is_closed() { 0 } else { 250 };
         let within = *self.process.rng.pick(&[5_000, 20_000, 60_000, 300_000]).unwrap_or(&0);
-        let result = self.process.draw_deadline(permille, within).cuts_short(call(self)).await;
+        let result = self.process.draw_deadline(permille, within).cuts_short(Box::pin(call(self))).await;
         let result = result.unwrap_or_else(|| Err(Error::Undetermined("the process was killed".to_owned())));
         self.process.count(name, &result);
         match &result {
