@@ -22,8 +22,9 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
-use crate::cluster::{Client, Stores};
+use crate::cluster::Client;
 use crate::feed_hold::FeedHold;
+use crate::stores::Stores;
 
 /// Batches of changes that wait for whoever takes them, and messages that wait to be looked at.
 const BATCHES: usize = 4;

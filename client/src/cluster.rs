@@ -1,39 +1,23 @@
-//! [`Client`], and the transport on which it runs the logic of `client-core`.
+//! [`Client`], and the types of its raw and transactional APIs.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error as _;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use client_core::bulk::{PageRequest, PageResponse};
-use client_core::call::{Incoming, Outgoing};
-use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
-use proto::codec::{self, Codec};
-use proto::kvrpcpb::{RawCasRequest, RawCasResponse, ScanRequest, ScanResponse};
-use proto::kvrpcpb::{RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawScanRequest, RawScanResponse};
-use proto::metapb::{Store, StoreLabel};
-use proto::tikvpb::tikv_client::TikvClient;
+use client_core::{Cluster, Located, Sender};
+use proto::metapb::StoreLabel;
 use security::Security;
 use slog::Logger;
-use tokio::sync::{Mutex, watch};
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
 
-use crate::BoxFuture;
 use crate::discovery::Endpoints;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
-use crate::store_links::{Link, Links, StoreChannel};
+use crate::stores::{Stores, located};
 
 /// The default timeout of a call.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Enough for several commits on disks whose syncs take seconds.
 const SLOW_DISK_GRACE: Duration = Duration::from_secs(25);
-/// How long a call waits for the current address of a store whose last address is known.
-const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
 /// Reads and writes keys without transactions. Get one from [`Client::raw`].
 ///
@@ -163,18 +147,7 @@ impl Client {
     /// Creates a client over an existing connection to the scheduler. `security` applies to the connections to stores,
     /// and `patience` is the timeout of each read and write.
     pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
-        let (directory, reloading, place, commits, waits_for_transfers) = Default::default();
-        let stores = Stores {
-            scheduler,
-            links: Links::new(security),
-            directory,
-            reloading,
-            place,
-            commits,
-            waits_for_transfers,
-            began: Instant::now(),
-        };
-        Self { sender: Sender::new(Arc::new(stores), patience) }
+        Self { sender: Sender::new(Arc::new(Stores::new(scheduler, security)), patience) }
     }
 
     /// A client for the keyspace with this id, or with `None` for the data outside all keyspaces. It shares this one's
@@ -194,7 +167,7 @@ impl Client {
     /// Lets the calls of this client and its clones outlast their timeout, for up to ten minutes, while a request
     /// or response may still be crossing a slow link. It suits a tool whose user has not chosen a timeout.
     pub fn wait_for_transfers(&self) {
-        self.sender.cluster().waits_for_transfers.store(true, Ordering::Relaxed);
+        self.sender.cluster().wait_for_transfers();
     }
 
     /// The id of its keyspace; `None` for API V1.
@@ -215,7 +188,7 @@ impl Client {
     /// Waits until no committed transaction is still unlocking its keys in the background. Call it before the program
     /// exits: otherwise readers and change feeds must resolve those locks, which delays them but loses nothing.
     pub async fn finish_commits(&self) {
-        self.sender.cluster().commits.closed().await;
+        self.sender.cluster().finish_commits().await;
     }
 
     /// Sets the client's location as store labels, such as `[("zone", "a")]`. A store that has all of these labels
@@ -224,11 +197,9 @@ impl Client {
     /// # Errors
     /// The scheduler does not respond.
     pub async fn set_location(&self, labels: &[(&str, &str)]) -> Result<()> {
-        let stores = self.sender.cluster();
         let labels =
             labels.iter().map(|(key, value)| StoreLabel { key: (*key).to_owned(), value: (*value).to_owned() });
-        *stores.place.write().unwrap_or_else(PoisonError::into_inner) = labels.collect();
-        stores.load_directory().await
+        self.sender.cluster().set_location(labels.collect()).await
     }
 
     /// Loads all regions, or those of the client's keyspace, into the region cache. Returns their number.
@@ -253,7 +224,7 @@ impl Client {
         if let Some(known) = regions.locate_id(id, stores.now()) {
             return Ok(Some((known.meta().clone(), known.leader())));
         }
-        let found = stores.scheduler.get_region_by_id(id).await?.and_then(located);
+        let found = stores.scheduler().get_region_by_id(id).await?.and_then(located);
         regions.learn(found.clone(), stores.now(), stores.random());
         Ok(found)
     }
@@ -264,255 +235,6 @@ impl Client {
 
     /// The client of the scheduler, for cluster metadata and administration.
     pub fn scheduler(&self) -> &SchedulerClient {
-        &self.sender.cluster().scheduler
-    }
-}
-
-/// The transport of a [`Client`]: it implements [`Cluster`] with gRPC and tokio.
-///
-/// Applications meet it only as the type parameter in aliases such as [`RawClient`].
-pub struct Stores {
-    scheduler: SchedulerClient,
-    links: Links,
-    /// All stores, as the scheduler has last named them.
-    directory: Arc<RwLock<BTreeMap<u64, Store>>>,
-    /// Held by the task that reloads the directory.
-    reloading: Arc<Mutex<()>>,
-    waits_for_transfers: AtomicBool,
-    /// Where the program is.
-    place: RwLock<Vec<StoreLabel>>,
-    /// Each running background commit holds a receiver.
-    commits: watch::Sender<()>,
-    began: Instant,
-}
-
-impl Stores {
-    pub(crate) fn scheduler(&self) -> &SchedulerClient {
-        &self.scheduler
-    }
-
-    /// Where a store is now. Without the scheduler, where it was: most do not move, and the leader of a region may have died together with it.
-    fn address(&self, id: u64) -> BoxFuture<'_, Result<String, Unreachable>> {
-        Box::pin(async move {
-            let is_known = self.directory.read().unwrap_or_else(PoisonError::into_inner).contains_key(&id);
-            let loaded = if is_known { self.reload_directory().await } else { self.load_directory().await };
-            let reason = match loaded {
-                Ok(()) => format!("the cluster has no store {id}"),
-                Err(error) if error.is_retryable() => error.to_string(),
-                Err(error) => {
-                    let is_final = matches!(error, crate::Error::ClusterMismatch { .. });
-                    return Err(Unreachable { is_final, ..Unreachable::unsent(error) });
-                }
-            };
-            let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
-            directory.get(&id).map(|store| store.address.clone()).ok_or_else(|| Unreachable::unsent(reason))
-        })
-    }
-
-    fn load_directory(&self) -> BoxFuture<'static, Result<()>> {
-        let (scheduler, directory) = (self.scheduler.clone(), self.directory.clone());
-        Box::pin(async move {
-            let stores = scheduler.get_all_stores().await?.into_iter().map(|store| (store.id, store));
-            *directory.write().unwrap_or_else(PoisonError::into_inner) = stores.collect();
-            Ok(())
-        })
-    }
-
-    /// Waits only briefly, so that a silent scheduler does not use up the call's time. A late result serves a retry.
-    async fn reload_directory(&self) -> Result<()> {
-        let reload = async {
-            let (turn, load) = (self.reloading.clone().lock_owned().await, self.load_directory());
-            let task = tokio::spawn(async move {
-                let _turn = turn;
-                load.await
-            });
-            task.await.unwrap_or(Ok(()))
-        };
-        tokio::time::timeout(ADDRESS_WAIT, reload).await.unwrap_or(Ok(()))
-    }
-
-    /// The link to a store that has not failed, or is healthy again.
-    async fn store(&self, id: u64) -> Result<Link, Unreachable> {
-        let link = match self.links.get(id) {
-            Some(link) if !link.stream.is_broken() => link,
-            broken => self.links.open(id, &self.address(id).await?, broken.is_some())?,
-        };
-        let search =
-            |_: &Unreachable| self.links.search(id, &self.directory.read().unwrap_or_else(PoisonError::into_inner));
-        link.stream.health().await.inspect_err(search)?;
-        Ok(link)
-    }
-
-    /// A connection to a store for something that lasts.
-    pub(crate) async fn connect(&self, store: u64) -> Result<StoreChannel, Unreachable> {
-        self.store(store).await?.route.connect().await.map_err(Unreachable::unsent)
-    }
-
-    /// Sends a request that has no place in `BatchCommands`, once.
-    pub(crate) async fn unary<A, F>(
-        &self,
-        store: u64,
-        call: impl FnOnce(TikvClient<StoreChannel>) -> F,
-    ) -> Result<A, Unreachable>
-    where
-        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
-    {
-        self.on_channel(store, |channel| call(TikvClient::new(channel).max_decoding_message_size(usize::MAX))).await
-    }
-
-    /// Like [`unary`](Self::unary), for messages that the generated client does not know.
-    async fn extended<Q: codec::Outgoing, A: codec::Incoming>(
-        &self,
-        store: u64,
-        path: &'static str,
-        request: Q,
-    ) -> Result<A, Unreachable> {
-        let call = |channel| async move {
-            let mut grpc = Grpc::new(channel).max_decoding_message_size(usize::MAX);
-            let not_ready = |error| tonic::Status::unknown(format!("the connection is not ready: {error}"));
-            grpc.ready().await.map_err(not_ready)?;
-            grpc.unary(tonic::Request::new(request), PathAndQuery::from_static(path), Codec::<Q, A>::default()).await
-        };
-        self.on_channel(store, call).await
-    }
-
-    fn compare_and_swap(
-        &self,
-        store: u64,
-        request: RawCasRequest,
-    ) -> BoxFuture<'_, Result<RawCasResponse, Unreachable>> {
-        Box::pin(self.unary(store, |mut rpc| async move { rpc.raw_compare_and_swap(request).await }))
-    }
-
-    fn scan_regions(&self, start: Bytes, end: Bytes, limit: u32) -> BoxFuture<'_, Result<Vec<proto::pdpb::Region>>> {
-        Box::pin(async move { self.scheduler.scan_regions(&start, &end, limit).await })
-    }
-
-    /// The store's connection for unary calls, which is opened on first use.
-    fn channel(&self, store: u64) -> BoxFuture<'_, Result<StoreChannel, Unreachable>> {
-        Box::pin(async move {
-            let store = self.store(store).await?;
-            let dial = || async { store.route.connect().await };
-            store.channel.get_or_try_init(dial).await.cloned().map_err(Unreachable::unsent)
-        })
-    }
-
-    async fn on_channel<A, F>(&self, store: u64, call: impl FnOnce(StoreChannel) -> F) -> Result<A, Unreachable>
-    where
-        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
-    {
-        call(self.channel(store).await?).await.map(tonic::Response::into_inner).map_err(|status| Unreachable {
-            reason: status.message().to_owned(),
-            is_unsent: could_not_connect(&status),
-            is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
-        })
-    }
-}
-
-/// Whether a call has failed because its channel had lost the connection and found no other one: then it has not left.
-fn could_not_connect(status: &tonic::Status) -> bool {
-    std::iter::successors(status.source(), |error| (*error).source()).any(|error| error.is::<tonic::ConnectError>())
-}
-
-fn located(known: proto::pdpb::Region) -> Option<Located> {
-    Some((known.region?, known.leader.filter(|peer| peer.store_id != 0)))
-}
-
-impl Cluster for Stores {
-    fn cluster_id(&self) -> u64 {
-        self.scheduler.cluster_id()
-    }
-
-    async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        self.regions_in(start, Bytes::new(), limit).await
-    }
-
-    async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let found = self.scan_regions(start, end, limit).await.map_err(|error| {
-            let is_final = matches!(
-                error,
-                crate::Error::Status { code: tonic::Code::PermissionDenied, .. } | crate::Error::ClusterMismatch { .. }
-            );
-            Unreachable { is_final, ..Unreachable::unsent(error) }
-        })?;
-        Ok(found.into_iter().filter_map(located).collect())
-    }
-
-    async fn timestamp(&self) -> Result<u64, Unreachable> {
-        let ts = self.scheduler.timestamps.get(1).await.map_err(Unreachable::unsent)?;
-        Ok(kv_types::timestamp::timestamp(ts.physical as u64, ts.logical as u64))
-    }
-
-    async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
-        let incoming = match call.into_outgoing() {
-            Outgoing::Batched(command) => Incoming::Batched(self.store(store).await?.stream.send(command).await?),
-            Outgoing::Swap(request) => Incoming::Swap(self.compare_and_swap(store, request).await?),
-        };
-        let other = "the response type does not match the request".to_owned();
-        C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })
-    }
-
-    async fn scan_page(
-        &self,
-        store: u64,
-        request: PageRequest<ScanRequest>,
-    ) -> Result<PageResponse<ScanResponse>, Unreachable> {
-        self.extended(store, "/tikvpb.Tikv/KvScan", request).await
-    }
-
-    async fn raw_scan_page(
-        &self,
-        store: u64,
-        request: PageRequest<RawScanRequest>,
-    ) -> Result<PageResponse<RawScanResponse>, Unreachable> {
-        self.extended(store, "/tikvpb.Tikv/RawScan", request).await
-    }
-
-    async fn raw_key_ttl(&self, store: u64, request: RawGetKeyTtlRequest) -> Result<RawGetKeyTtlResponse, Unreachable> {
-        self.unary(store, |mut rpc| async move { rpc.raw_get_key_ttl(request).await }).await
-    }
-
-    fn is_elsewhere(&self, store: u64) {
-        self.links.forget(store);
-    }
-
-    fn is_near(&self, store: u64) -> bool {
-        let place = self.place.read().unwrap_or_else(PoisonError::into_inner);
-        let is_there = |store: &Store| place.iter().all(|label| store.labels.contains(label));
-        !place.is_empty()
-            && self.directory.read().unwrap_or_else(PoisonError::into_inner).get(&store).is_some_and(is_there)
-    }
-
-    fn now(&self) -> Duration {
-        self.began.elapsed()
-    }
-
-    async fn sleep(&self, time: Duration) {
-        tokio::time::sleep(time).await;
-    }
-
-    fn timer(&self, time: Duration) -> impl Future<Output = ()> + Send {
-        tokio::time::sleep(time)
-    }
-
-    fn is_transferring(&self, store: u64, waited: Duration) -> bool {
-        self.waits_for_transfers.load(Ordering::Relaxed)
-            && self.links.get(store).is_some_and(|link| link.route.path().is_transferring(waited))
-    }
-
-    fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        tokio::spawn(work);
-    }
-
-    fn spawn_commit(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        let running = self.commits.subscribe();
-        tokio::spawn(async move {
-            work.await;
-            drop(running);
-        });
-    }
-
-    fn random(&self) -> u64 {
-        rand::random()
+        self.sender.cluster().scheduler()
     }
 }

@@ -159,6 +159,7 @@ mod scheduler_client;
 mod scheduler_leader;
 mod store_links;
 mod store_stream;
+mod stores;
 mod timestamps;
 
 pub use change_feed::ChangeFeed;
@@ -167,7 +168,7 @@ pub use client_core::feed::{Change, Changes};
 pub use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
 pub use client_core::txn::Mode;
 pub use client_core::{Error as CallError, KeyRange, Located, Pair, RawEntry, Replica, Swapped};
-pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};
+pub use cluster::{Client, RawClient, Snapshot, Transaction, TxnClient};
 pub use discovery::Endpoints;
 pub use error::{Error, Result};
 pub use maintenance::Maintenance;
@@ -177,6 +178,7 @@ pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;
 pub use security::{Error as TlsError, Security, Settings as TlsSettings};
+pub use stores::Stores;
 
 /// The future of a large function that is off the hot path. An `async fn` is compiled again in every crate that awaits
 /// it, and enlarges each caller's future. A boxed one is compiled once.

@@ -9,8 +9,9 @@ use client_core::{Error as CallError, Unreachable};
 use proto::kvrpcpb::{MvccGetByKeyRequest, MvccInfo, SplitRegionRequest};
 use proto::{metapb, pdpb};
 
-use crate::cluster::{Client, Stores};
+use crate::cluster::Client;
 use crate::error::Error;
+use crate::stores::Stores;
 
 /// Lock resolution, garbage collection, range deletion and flashback. Get one from [`Client::maintenance`].
 ///
