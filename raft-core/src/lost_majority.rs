@@ -14,8 +14,12 @@
 //!   index. The survivors skip to a much later term, so that even then no term has two leaders.
 //! - **The first conf changes remove the lost nodes**, and promote a learner before the last of them is removed. Until
 //!   then the configuration lists them, and a node forgets their exclusion when it restarts.
+//! - **A sole survivor does not commit its own removal.** The owner rewrites such an entry before the election.
 
-use eraftpb::term::{TERMS_AHEAD, losses_before};
+use eraftpb::{
+    Entry,
+    term::{TERMS_AHEAD, losses_before},
+};
 use slog::warn;
 
 use crate::{RawNode, Storage};
@@ -33,6 +37,16 @@ impl<S: Storage> RawNode<S> {
         warn!(raft.logger, "continuing without the lost members"; "lost" => ?lost, "term" => raft.term);
         raft.tracker.set_lost(lost);
         raft.become_follower(raft.term.max(losses * TERMS_AHEAD) + TERMS_AHEAD, 0);
+    }
+
+    /// Replaces the end of a sole survivor's log, right after it has excluded all other members. The `entries` keep
+    /// their indexes, and get the current term.
+    ///
+    /// # Panics
+    /// If that would replace a committed entry or leave a gap.
+    pub fn rewrite_uncommitted(&mut self, entries: Vec<Entry>) {
+        let term = self.raft.term;
+        self.raft.log.append(entries.into_iter().map(|entry| Entry { term, ..entry }).collect());
     }
 
     /// Sets the members to exclude in the next configuration, before a conf change. Does nothing if no member was lost

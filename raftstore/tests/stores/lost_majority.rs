@@ -4,6 +4,7 @@ use std::{cell::Cell, rc::Rc};
 
 use prost::Message;
 use proto::{
+    eraftpb::MessageType,
     metapb::{Peer, Region, RegionEpoch},
     raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage, RegionLocalState},
 };
@@ -16,7 +17,7 @@ use raftstore::{
 use storage::{Cf, Durability, Engine, WriteBatch};
 
 use crate::{
-    common::Cluster,
+    common::{Cluster, put},
     conf_change::{ADD, LEARN, REMOVE, change, must_change, region},
     damage::reported,
     split::{parts, split_at},
@@ -70,6 +71,31 @@ fn the_last_replica_leads_when_it_is_told_that_the_others_are_lost() {
         assert!(cluster.must_get("a").is_some_and(|value| value.starts_with(b"1")));
         // It has to be told again.
         cluster.crash(left, usize::MAX);
+        cluster.start(left);
+    }
+}
+
+#[test]
+fn a_sole_survivor_cancels_its_own_removal() {
+    let (mut cluster, left, lost @ [leader, _]) = cluster();
+    let known = region(&mut cluster);
+    let own = *known.peers.iter().find(|peer| peer.store_id == left).unwrap();
+    cluster.lost = Box::new(|message| {
+        message.message.as_ref().is_some_and(|inner| inner.msg_type() == MessageType::MsgAppendResponse)
+    });
+    let _removal = cluster.admin(cluster.header(leader), change(REMOVE, own));
+    cluster.tick(3);
+    let _write = cluster.write(cluster.header(leader), vec![put("b", "2")]);
+    cluster.settle();
+
+    cluster.isolated.extend(lost);
+    tell(&cluster, known, &lost);
+    for _ in 0..2 {
+        cluster.tick(LONG);
+        assert_eq!(cluster.leader(), Some(left));
+        assert!(cluster.must_get("a").is_some());
+        assert!(cluster.must_get("b").is_some(), "a write that follows the removal stays");
+        cluster.crash(left, 0);
         cluster.start(left);
     }
 }

@@ -119,14 +119,16 @@ impl Simulation {
         BTreeSet::new()
     }
 
-    /// Whether a store has all keys of a region, and no unapplied conf change, which might remove its peer.
+    /// Whether a store has all keys of a region, and its log no committed conf change that it has yet to apply.
     fn has_whole(&self, region: &Region, store: &SimStore) -> bool {
         let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
         let states = store.region_states();
         let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
         let own = whole.filter_map(|state| state.region.as_ref()).find(|own| own.id == region.id);
         let peer = self.view.peers.get(&PeerKey { store: store.id, region: region.id });
-        let is_at_rest = peer.is_some_and(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
+        let commit = self.view.region(region.id).map(|peer| peer.commit).max().unwrap_or_default();
+        let is_at_rest =
+            peer.is_some_and(|peer| peer.log.changes(peer.applied + 1, peer.last.min(commit)).next().is_none());
         // Flashbacks and merges that were rolled back change the version, but not the range.
         let has_same_keys = |own: &Region| match self.ext.transactions.desk.is_combined {
             true => {

@@ -167,9 +167,14 @@ impl<E: Engine> Peer<E> {
         match &self.ext.losses.confirmed {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
+                    let rewritten = match self.entries_without_removal(&lost) {
+                        Ok(entries) => entries,
+                        Err(error) => return error!(self.logger, "cannot read the log to recover"; "error" => %error),
+                    };
                     error!(self.logger, "majority of replicas lost; continuing with the survivors' data"; "lost_peers" => ?lost);
                     let newest = self.ext.losses.newer.as_deref().unwrap_or(&self.region);
                     self.node.exclude_lost_members(&lost, losses_known(newest));
+                    self.node.rewrite_uncommitted(rewritten);
                     // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
                     self.ext.acknowledged = 0;
                 }

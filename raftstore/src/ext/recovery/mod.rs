@@ -6,7 +6,7 @@
 //! | A store has lost its Raft log | `new_log` |
 //! | Other stores may have the same damage | [`clearance`], [`reinstate`] |
 //! | Most replicas have lost their logs | `salvage` |
-//! | A region has lost its majority | `lost_majority`, `replica_query`, `split` |
+//! | A region has lost its majority | `lost_majority`, `pending_removal`, `replica_query`, `split` |
 //! | Data that is about to be deleted may have no other copy | `last_copies`, [`quarantine`] |
 //! | The scheduler has lost its state | [`scheduler`], `split` |
 //! | Two processes run on copies of one store | `sole_voter` |
@@ -17,6 +17,7 @@ pub(super) mod corruption;
 mod last_copies;
 pub(super) mod lost_majority;
 pub(super) mod new_log;
+mod pending_removal;
 pub mod quarantine;
 #[cfg(not(core_only))]
 pub mod reinstate;
