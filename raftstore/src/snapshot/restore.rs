@@ -30,7 +30,7 @@ pub struct RestoreTask {
     pub tables: ReceivedTables,
 }
 
-/// Replaces the data, and deletes the SST files. After a disk error they are kept, so that the next start can retry.
+/// Replaces the data, and deletes the SST files. After an error they are kept, so that the next start can retry.
 pub(crate) fn restore<E: Engine>(kv: &E, task: RestoreTask, logger: &Logger) -> Result<()> {
     let restored = replace_data(kv, &task);
     match &restored {
@@ -40,7 +40,6 @@ pub(crate) fn restore<E: Engine>(kv: &E, task: RestoreTask, logger: &Logger) -> 
             }
             info!(logger, "restored a snapshot"; "region" => task.id.region_id, "index" => task.id.index);
         }
-        Err(Error::Snapshot(_)) => {}
         Err(_) => task.tables.leave(),
     }
     restored

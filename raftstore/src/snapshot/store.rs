@@ -167,12 +167,15 @@ impl SnapshotStore {
         self.garbage(max_age).remove()
     }
 
-    /// Removes whatever earlier lives of the store have left, before anything is made or received.
+    /// Removes what earlier runs have left, except the received snapshots of the regions in `keep`. Call it before
+    /// anything is generated or received.
     ///
     /// # Errors
     /// [`Error::SnapshotIo`], those of the engine.
-    pub(crate) fn clear(&self) -> Result<usize> {
-        self.place.everything()?.remove()
+    pub(crate) fn clear(&self, keep: &[u64]) -> Result<usize> {
+        let mut garbage = self.place.everything()?;
+        garbage.names.retain(|name| !keep.iter().any(|id| name.starts_with(&format!("{RECEIVED}_{id}_"))));
+        garbage.remove()
     }
 }
 

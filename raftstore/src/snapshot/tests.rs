@@ -296,7 +296,7 @@ fn a_start_removes_what_earlier_lives_have_left() {
     let found = disk.crash(usize::MAX);
     drop(received);
     let store = found.store();
-    assert_eq!(store.clear().unwrap(), 3);
+    assert_eq!(store.clear(&[]).unwrap(), 3);
     assert!(found.dir.list().unwrap().is_empty());
     assert_eq!(found.kv.table_names().unwrap(), ["aside-1"], "that is not ours");
     // A crash could bring the removed files back.

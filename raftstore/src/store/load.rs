@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `Normal`, `Merging` | Load the peer |
 //! | `Applying` | Finish the restore, then load the peer |
-//! | `Applying` with an incomplete snapshot, or `Unavailable` | Create no peer; the replica must be replaced |
+//! | `Applying` with an incomplete snapshot, or `Unavailable` | Create no peer; report the replica as corrupted |
 //! | `Tombstone` | Delete any remaining log |
 
 use std::sync::Arc;
@@ -33,6 +33,7 @@ pub(crate) fn load_peers<E: Engine>(
     snapshots: &SnapshotStore,
     router: &Router<E>,
 ) -> Result<()> {
+    let mut unrestored = Vec::new();
     let mut regions = Vec::new();
     context.meta.lock().note_id(context.store_id);
     for state in region_states(&context.engines.kv)? {
@@ -57,10 +58,11 @@ pub(crate) fn load_peers<E: Engine>(
             router.register(Box::new(peer));
         } else {
             context.meta.lock().put_damaged(region.id);
+            unrestored.extend((state.state() == PeerState::Applying).then_some(region.id));
         }
         regions.push(region);
     }
-    snapshots.clear()?;
+    snapshots.clear(&unrestored)?;
     hooks::after_load(context, regions)
 }
 

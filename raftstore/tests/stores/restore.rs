@@ -151,18 +151,69 @@ fn a_disk_that_fails_during_a_restore_costs_no_replica() {
     caught_up(&mut cluster, away, leader);
 }
 
-/// A snapshot that was missing at one start is there at the next. Meanwhile the region was split, and the store has the new part.
-#[test]
-fn a_restore_that_was_given_up_wipes_out_no_neighbour() {
+/// Like [`crashed_while_restoring`], after a start that has not found the meta file.
+fn started_without_meta_file() -> (Cluster, u64, u64, String) {
     let (mut cluster, away, leader, meta) = crashed_while_restoring();
     let dir = cluster.store(away).dir.clone();
     dir.rename(&meta, "elsewhere").unwrap();
     dir.sync().unwrap();
     cluster.start(away);
     assert_eq!(region_state(&mut cluster, away), PeerState::Applying);
+    (cluster, away, leader, meta)
+}
+
+fn restart_with_meta_file(cluster: &mut Cluster, store: u64, meta: &str) {
+    cluster.crash(store, 1000);
+    let dir = cluster.store(store).dir.clone();
+    dir.rename("elsewhere", meta).unwrap();
+    dir.sync().unwrap();
+    cluster.start(store);
+}
+
+#[test]
+fn restoring_a_missing_snapshot_file_is_enough() {
+    let (mut cluster, away, leader, meta) = started_without_meta_file();
+    cluster.tick(5);
+    assert_eq!(cluster.store(away).engines.kv.table_names().unwrap().len(), 1, "the other files are kept");
+    restart_with_meta_file(&mut cluster, away, &meta);
+    assert_eq!(region_state(&mut cluster, away), PeerState::Normal);
+    caught_up(&mut cluster, away, leader);
+}
+
+#[cfg(not(core_only))]
+#[test]
+fn a_replica_that_was_reported_as_lost_is_not_restored() {
+    use proto::raft_serverpb::{ExtraMessage, ExtraMessageType};
+
+    for (is_loss_accepted, expected) in [(false, PeerState::Normal), (true, PeerState::Applying)] {
+        let (mut cluster, away, leader, meta) = started_without_meta_file();
+        let asked = region(&mut cluster);
+        let r#type = ExtraMessageType::MsgReplicaRequest as i32;
+        let query = RaftMessage {
+            from_peer: asked.peers.iter().find(|peer| peer.store_id == leader).copied(),
+            to_peer: Some(proto::metapb::Peer { store_id: away, ..Default::default() }),
+            region_epoch: asked.region_epoch,
+            start_key: asked.start_key,
+            end_key: asked.end_key,
+            extra_msg: Some(ExtraMessage { r#type, index: asked.id, ..Default::default() }),
+            ..Default::default()
+        };
+        let router = &cluster.store(away).parts.as_ref().unwrap().router;
+        if is_loss_accepted {
+            router.accept_loss();
+        }
+        router.raft_message(query);
+        cluster.settle();
+        restart_with_meta_file(&mut cluster, away, &meta);
+        assert_eq!(region_state(&mut cluster, away), expected);
+    }
+}
+
+/// A snapshot that was missing at one start is there at the next. Meanwhile the region was split, and the store has the new part.
+#[test]
+fn a_restore_that_was_given_up_wipes_out_no_neighbour() {
+    let (mut cluster, away, leader, meta) = started_without_meta_file();
     let parent = region(&mut cluster);
-    let copy = cluster.store(away).engines.kv.get(Cf::Raft, &keys::snapshot_raft_state(parent.id)).unwrap();
-    assert_eq!(copy, None, "no later start tries again");
     let answer = cluster.admin(header_of(&parent, leader), split_at(&["k5"]));
     cluster.settle();
     let child = parts(&answer).iter().find(|part| part.id != parent.id).unwrap().clone();
@@ -174,11 +225,7 @@ fn a_restore_that_was_given_up_wipes_out_no_neighbour() {
     let expected = value(&mut cluster, leader);
     assert_eq!(value(&mut cluster, away), expected);
 
-    cluster.crash(away, 1000);
-    let dir = cluster.store(away).dir.clone();
-    dir.rename("elsewhere", &meta).unwrap();
-    dir.sync().unwrap();
-    cluster.start(away);
+    restart_with_meta_file(&mut cluster, away, &meta);
     cluster.tick(30);
     assert!(has_child(&mut cluster));
     assert!(expected.is_some() && value(&mut cluster, away) == expected);

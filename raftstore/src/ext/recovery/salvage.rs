@@ -43,6 +43,7 @@ use crate::{
     peer::{Peer, PeerContext},
     records::{applied_index, put_region, read, region_state},
     region::{has_quorum_without, peer_on_store},
+    snapshot::abandon_restore,
     store::StoreMachine,
 };
 
@@ -199,7 +200,11 @@ pub(super) fn describe<E: Engine>(kv: &E, meta: &StoreMeta, theirs: &Region, rep
         }
         // A frozen source has the same data as the asker, and its target may yet absorb it.
         PeerState::Merging if is_same_version => replica.index = u64::MAX,
-        PeerState::Applying | PeerState::Unavailable if meta.damaged().contains(&theirs.id) => {
+        state @ (PeerState::Applying | PeerState::Unavailable) if meta.damaged().contains(&theirs.id) => {
+            // Replicas that count as lost could form a second quorum if their files were restored.
+            if state == PeerState::Applying && salvage.yields(theirs.id) {
+                abandon_restore(kv, theirs.id)?;
+            }
             replica.index = salvage.candidates.get(&theirs.id).map_or(0, |it| it.apply.applied_index);
             replica.wait_data = true;
             replica.region_epoch.take_if(|_| salvage.yields(theirs.id));
