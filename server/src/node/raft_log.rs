@@ -1,6 +1,6 @@
 //! Opens a store's Raft engine, and replaces it if it has lost votes or entries.
 //!
-//! Owner: the start-up task. Invariants: nothing is written to a log that fails its checks, so restoring its files is
+//! Owner: the start-up task. Invariants: nothing is added to a log that fails its checks, so restoring its files is
 //! enough until the [`Gate`] opens. From then on the old log is outdated, and no replica runs on it again.
 
 use std::path::Path;
@@ -75,7 +75,7 @@ fn verify(data: &Path, kv: RocksEngine, options: RocksOptions, store_id: u64) ->
     let raft = match RocksEngine::open_read_only(&path, options.clone()) {
         // Reading a torn WAL may need a temporary directory, which a start must not depend on.
         Err(storage::Error::Io { .. } | storage::Error::DiskFull { .. }) => {
-            RocksEngine::open_within(&path, &options, &|_| false)
+            RocksEngine::discard_torn_writes(&path).and_then(|()| RocksEngine::open_read_only(&path, options))
         }
         opened => opened,
     };

@@ -219,6 +219,28 @@ fn an_older_file_that_ends_early_ends_the_replay() {
 }
 
 #[test]
+fn discarding_torn_writes_only_truncates_the_unsynced_end() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    let (lost, earlier, manifest) = (db.put("a", 10, Buffered), db.wal(), db.manifest());
+    let before_flush = fs::read(&manifest).unwrap();
+    db.switch_wal();
+    db.put("b", 10, Buffered);
+    let copy = db.damaged(&earlier, |wal| wal.truncate(lost.start));
+    let result = RocksEngine::discard_torn_writes(copy.path());
+    assert!(matches!(result, Err(Error::Corrupted { .. })), "the flush proves a sync: {result:?}");
+
+    fs::write(copy.path().join(manifest.file_name().unwrap()), before_flush).unwrap();
+    let mut expected = contents(copy.path());
+    let torn = expected.insert(copy.path().join(db.wal().file_name().unwrap()), Vec::new());
+    assert!(torn.is_some_and(|bytes| !bytes.is_empty()));
+    RocksEngine::discard_torn_writes(copy.path()).unwrap();
+    assert!(contents(copy.path()) == expected, "only the file after the hole is emptied");
+    let engine = RocksEngine::open_read_only(copy.path(), db.options.clone()).unwrap();
+    assert!(engine.get(Cf::Raft, b"synced").unwrap().is_some());
+}
+
+#[test]
 fn a_record_that_a_full_disk_cut_short_before_a_flush_is_no_corruption() {
     let [db, twin] = [(); 2].map(|()| Database::new(RocksOptions::kv()));
     db.put("synced", 10, Sync);

@@ -65,6 +65,21 @@ impl RocksEngine {
             None => Ok(Self { inner: Arc::new(inner) }),
         }
     }
+
+    /// Discards the unsynced writes that a power loss has torn, so that a read-only open needs no temporary view.
+    /// Unlike an open for writing, it flushes nothing and starts no new WAL or MANIFEST.
+    ///
+    /// # Errors
+    /// Those of [`RocksEngine::open`]. A corrupted write-ahead log is left unchanged.
+    pub fn discard_torn_writes(path: &Path) -> Result<()> {
+        let _lock = OpenLock::acquire(path)?;
+        let plan = wal::check(path, false)?;
+        if plan.is_empty() {
+            return Ok(());
+        }
+        // The plan may empty WAL files.
+        unmark_primed(path).and_then(|_| plan.apply(path)).map_err(from_io("modify directory", path))
+    }
 }
 
 fn open(path: &Path, options: &RocksOptions, mode: OpenMode) -> Result<Inner> {
