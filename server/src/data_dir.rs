@@ -27,14 +27,14 @@ use storage::engine::folder::{ACCEPT_LOSS, has_log};
 
 use crate::{Error, Result};
 
-/// How `KIND` starts; the number is [`proto::format::CURRENT`].
-const FORMAT: &str = "tinykv-data 4";
-/// The format of a directory from its first repair on. Other directories keep [`FORMAT`], and so their way back.
-const REPAIR_FORMAT: &str = "tinykv-data 5";
-/// The number in [`REPAIR_FORMAT`].
-const NEWEST_FORMAT: u64 = 5;
+/// What precedes the format number in `KIND`.
+const PREFIX: &str = "tinykv-data ";
 /// The records of earlier formats need no conversion, so only the number changes, in [`DataDir::mark_complete`].
-const EARLIER_FORMATS: [&str; 3] = ["tinykv-data 1", "tinykv-data 2", "tinykv-data 3"];
+const FORMAT: u64 = proto::format::CURRENT as u64;
+/// The format of a directory from its first repair on. Other directories keep [`FORMAT`], and so their way back.
+const REPAIR_FORMAT: u64 = 5;
+/// The highest format that this release reads.
+const NEWEST_FORMAT: u64 = REPAIR_FORMAT;
 
 /// The file that names what is damaged: a table of the kv engine, or [`RAFT_LOG`].
 pub(crate) const NOTE: &str = "DAMAGED";
@@ -112,8 +112,7 @@ impl DataDir {
         }
         // Looked at again under the lock: another process may have made the folder in the meantime.
         let state = check(path, kind)?;
-        let has_current_format = fs::read_to_string(path.join("KIND"))
-            .is_ok_and(|text| text.starts_with(FORMAT) || text.starts_with(REPAIR_FORMAT));
+        let has_current_format = stored_format(path) >= Some(FORMAT);
         let dir = Self { path: path.to_path_buf(), kind, state, has_current_format, _lock: lock };
         if !matches!(state, State::Complete(_)) {
             dir.write_kind("creating")?;
@@ -163,9 +162,8 @@ impl DataDir {
     }
 
     fn write_kind(&self, state: &str) -> Result<()> {
-        let is_repaired = fs::read_to_string(self.path.join("KIND")).is_ok_and(|text| text.starts_with(REPAIR_FORMAT));
-        let format = if is_repaired { REPAIR_FORMAT } else { FORMAT };
-        replace_file(&self.path, "KIND", &format!("{format} {} {state}\n", self.kind.name()))
+        let format = stored_format(&self.path).unwrap_or_default().max(FORMAT);
+        replace_file(&self.path, "KIND", &format!("{PREFIX}{format} {} {state}\n", self.kind.name()))
     }
 }
 
@@ -173,8 +171,8 @@ impl DataDir {
 #[cfg(any(feature = "rocksdb", test))]
 pub(crate) fn raise_format_for_repair(data: &Path) -> Result<()> {
     let text = fs::read_to_string(data.join("KIND")).map_err(Error::io("read", &data.join("KIND")))?;
-    let rest = EARLIER_FORMATS.iter().chain([&FORMAT]).find_map(|format| text.strip_prefix(format));
-    rest.map_or(Ok(()), |rest| replace_file(data, "KIND", &format!("{REPAIR_FORMAT}{rest}")))
+    let earlier = format_of(&text).filter(|(format, _)| *format < REPAIR_FORMAT);
+    earlier.map_or(Ok(()), |(_, rest)| replace_file(data, "KIND", &format!("{PREFIX}{REPAIR_FORMAT} {rest}")))
 }
 
 /// Puts a file into a folder, in place of an older one: a crash leaves the one or the other, whole.
@@ -210,7 +208,7 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
         );
     }
     // Checked first, because a later format may have any other fields.
-    if let Some(found) = format_of(&text).filter(|found| *found > NEWEST_FORMAT) {
+    if let Some((found, _)) = format_of(&text).filter(|(found, _)| *found > NEWEST_FORMAT) {
         return refuse(format!(
             "a newer version of tinykv-server wrote it in data format {found}, and this version reads formats up to \
              {NEWEST_FORMAT}; run the newer version, or restore a backup from before the upgrade"
@@ -225,11 +223,7 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     };
     // Without its final newline the record was cut short, and what is left of it may mean something else.
     let line = text.strip_suffix('\n').unwrap_or("");
-    let record = EARLIER_FORMATS
-        .iter()
-        .chain([&FORMAT, &REPAIR_FORMAT])
-        .find_map(|format| line.strip_prefix(format))
-        .unwrap_or("");
+    let record = format_of(line).map_or("", |(_, record)| record);
     let words: Vec<&str> = record.split_whitespace().collect();
     let (found, state) = match words[..] {
         [found, "creating"] => (found, State::Creating),
@@ -277,9 +271,17 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     Ok(state)
 }
 
-/// The format number at the start of a `KIND` file.
-fn format_of(text: &str) -> Option<u64> {
-    text.strip_prefix("tinykv-data ")?.split_whitespace().next()?.parse().ok()
+/// The format number at the start of a `KIND` file, and the rest of the text.
+fn format_of(text: &str) -> Option<(u64, &str)> {
+    let text = text.strip_prefix(PREFIX).filter(|text| !text.starts_with(['0', '+']))?;
+    let (number, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    Some((number.parse().ok()?, rest))
+}
+
+/// The format of a directory, if its `KIND` file is readable.
+fn stored_format(data: &Path) -> Option<u64> {
+    let text = fs::read_to_string(data.join("KIND")).ok()?;
+    format_of(&text).map(|(format, _)| format)
 }
 
 /// What is left to do when the end of an engine's log is lost.
@@ -456,13 +458,16 @@ mod tests {
 
         #[test]
         fn a_damaged_record_is_named_or_says_the_same(
-            kind in bytes_like(format!("{FORMAT} replicated complete cluster 7 store 3\n").into_bytes()),
+            kind in bytes_like(format!("{PREFIX}{FORMAT} replicated complete cluster 7 store 3\n").into_bytes()),
         ) {
             let tmp = tempfile::tempdir().unwrap();
             complete(tmp.path(), Kind::Replicated);
             fs::write(tmp.path().join("KIND"), &kind).unwrap();
             match DataDir::open(tmp.path(), Kind::Replicated) {
-                Ok(_) => prop_assert!(EARLIER_FORMATS.iter().chain([&FORMAT]).any(|known| kind.starts_with(known.as_bytes()))),
+                Ok(_) => {
+                    let is_known = (1..=NEWEST_FORMAT).any(|it| kind.starts_with(format!("{PREFIX}{it}").as_bytes()));
+                    prop_assert!(is_known);
+                }
                 Err(error) => prop_assert!(error.to_string().contains(&tmp.path().display().to_string()), "{}", error),
             }
         }
