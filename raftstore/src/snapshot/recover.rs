@@ -71,8 +71,8 @@ pub(crate) fn recover<E: Engine>(
 fn has_taken_keys(record: &RegionLocalState, region: &Region) -> bool {
     record.region.as_ref().filter(|other| overlap(other, region)).is_some_and(|other| match record.state() {
         PeerState::Normal | PeerState::Merging => true,
-        PeerState::Applying => EpochVersion::of(other) > EpochVersion::of(region),
-        PeerState::Unavailable | PeerState::Tombstone => false,
+        PeerState::Applying | PeerState::Unavailable => EpochVersion::of(other) > EpochVersion::of(region),
+        PeerState::Tombstone => false,
     })
 }
 
