@@ -346,7 +346,9 @@ impl<E: Engine> ApplyWorker<E> {
         if !self.batch.is_empty() {
             let durability = if self.must_sync { Durability::Sync } else { Durability::Buffered };
             self.kv.write(std::mem::take(&mut self.batch), durability)?;
-            self.must_sync = false;
+            if std::mem::take(&mut self.must_sync) {
+                self.gauge.advance(); // one task may need any number of syncs
+            }
             self.metrics.apply_batches.inc();
         }
         for response in self.responses.drain(..) {

@@ -206,8 +206,9 @@ impl Fault<'_> {
         };
         let distortion =
             Distortion { sync_delay_ms: delay_ms as i64, stall_period_ms: period_ms as i64, ..Default::default() };
-        // One write may need several syncs, and so count as hung.
-        self.distort(distortion, if is_named { &["slow-disk", "hung-disk"] } else { &[] }).await
+        // The longest stalls reach the threshold of a hang.
+        let kinds: &[&str] = if delay_ms > 3_500 { &["slow-disk", "hung-disk"] } else { &["slow-disk"] };
+        self.distort(distortion, if is_named { kinds } else { &[] }).await
     }
 
     /// A member may exit with an error if its disk fails.

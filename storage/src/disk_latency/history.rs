@@ -65,6 +65,15 @@ impl History {
         lengths
     }
 
+    /// The length of the last completed wait that was not stuck, or 0 if the disk has been fast for a window since.
+    pub(super) fn current_latency(&self) -> u32 {
+        let mut next_start = self.now;
+        let is_adjacent =
+            |wait: &&Wait| wait.end() + u64::from(WINDOW_TICKS) >= std::mem::replace(&mut next_start, wait.start);
+        let mut series = self.waits.iter().rev().take_while(is_adjacent);
+        series.find(|wait| wait.end() < self.now && wait.ticks < STUCK_TICKS).map_or(0, |wait| wait.ticks)
+    }
+
     /// The [`mean_wait`] of all waits.
     pub(super) fn mean_wait(&self) -> u32 {
         mean_wait(self.waits.iter().map(|wait| wait.ticks), self.now.clamp(1, HORIZON_TICKS))

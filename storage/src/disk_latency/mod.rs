@@ -36,6 +36,10 @@ const VERY_SLOW_SYNC_TICKS: u32 = 8;
 const STUCK_TICKS: u32 = 80;
 /// A wait of this length means a hung disk even if no other member is faster.
 const HUNG_TICKS: u32 = 200;
+/// One access may wait for a series of syncs, as when the engine flushes and ingests a snapshot. So a slow disk is hung
+/// only after this many of its sync times, or after `MAX_HUNG_TICKS`.
+const SYNCS_PER_ACCESS: u32 = 16;
+const MAX_HUNG_TICKS: u32 = 600;
 /// How long a member probes before it publishes its latency.
 const WARM_UP_TICKS: u32 = 4 * WINDOW_TICKS;
 /// How long a comparison must hold. Stores notice a common stall, and its end, at slightly different times.
@@ -134,9 +138,10 @@ impl Detector {
         let recent = self.open_window.max(self.windows[0]).max(self.windows[1]);
         let stays_hung =
             self.own.condition == DiskCondition::Hung && recent >= WINDOW_TICKS && worst.max(recent) >= STUCK_TICKS;
+        let is_overdue = is_stuck && wait >= (SYNCS_PER_ACCESS * self.syncs.current_latency()).min(MAX_HUNG_TICKS);
         let condition = match is_evicted {
-            _ if wait >= HUNG_TICKS || stays_hung => DiskCondition::Hung,
-            true if is_stuck => DiskCondition::Hung,
+            _ if (is_overdue && wait >= HUNG_TICKS) || stays_hung => DiskCondition::Hung,
+            true if is_overdue => DiskCondition::Hung,
             true => DiskCondition::Slow,
             false => DiskCondition::Healthy,
         };

@@ -140,3 +140,21 @@ fn a_disk_that_has_just_recovered_is_not_blamed_for_common_stalls() {
     };
     assert_eq!(run(wait), (vec![Healthy, Slow, Healthy], true));
 }
+
+#[test]
+fn a_series_of_slow_syncs_in_one_access_is_not_a_hang() {
+    // Syncs take 22 ticks, and then an access never ends. Returns its wait at the verdict.
+    let hung_after = |fast_ticks: u32, is_in_log: bool| {
+        let fast = LatencyReport { ticks: 1, ..Default::default() };
+        let mut detector = Detector { others: [(2, fast)].into(), ..Default::default() };
+        (0..440).for_each(|tick| detector.tick(tick % 22 + 1, 0));
+        (0..fast_ticks).for_each(|_| detector.tick(0, 0));
+        assert_eq!(detector.own.condition, Slow);
+        (1..1_000).find(|&wait| {
+            detector.tick(if is_in_log { wait } else { (wait - 1) % 22 + 1 }, wait);
+            detector.own.condition == Hung
+        })
+    };
+    assert_eq!([hung_after(7, true), hung_after(7, false)], [Some(SYNCS_PER_ACCESS * 22); 2]);
+    assert_eq!(hung_after(40, true), Some(STUCK_TICKS), "earlier slowness does not delay the verdict");
+}
