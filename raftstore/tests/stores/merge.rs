@@ -10,6 +10,7 @@ use std::{
 };
 
 use proto::{
+    eraftpb::MessageType,
     format,
     kvrpcpb::{self, GetRequest, Mutation, Op, PessimisticLockRequest},
     metapb::{Peer, Region},
@@ -28,7 +29,7 @@ use storage::{
 };
 
 use crate::{
-    common::Cluster,
+    common::{Cluster, put},
     conf_change::{ADD, REMOVE, change, must_change},
     exact_splits::router,
     split::{header_of, parts, split_at, with_config, write},
@@ -363,4 +364,26 @@ fn every_leader_reports_the_size_of_the_merged_region() {
     (0..3).for_each(|_| assert!((1..5000).contains(&size_on_next_store(&mut pair))));
     pair.prepare().unwrap();
     (0..3).for_each(|_| assert!(size_on_next_store(&mut pair) > 5000));
+}
+
+#[test]
+fn a_source_whose_commits_are_slow_waits_longer_for_its_followers() {
+    let mut pair = Pair::new(Config::default());
+    for _ in 0..4 {
+        pair.cluster.lost = Box::new(|message| {
+            message.message.as_ref().is_some_and(|it| it.msg_type() == MessageType::MsgAppendResponse)
+        });
+        let _response = pair.cluster.write(header_of(&pair.source, pair.leader), vec![put("a", "1")]);
+        pair.cluster.tick(30);
+        pair.cluster.lost = Box::new(|_| false);
+        pair.cluster.tick(4);
+        write(&mut pair.cluster, &pair.source, "a", "1").unwrap();
+        pair.cluster.tick(1);
+    }
+    pair.cluster.lazy = (1..=3).filter(|store| *store != pair.leader).collect();
+    pair.prepare().unwrap();
+    pair.cluster.tick(5 * Config::default().election_ticks);
+    pair.cluster.lazy.clear();
+    pair.cluster.tick(4);
+    pair.assert_merged();
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use proto::Extended;
 use proto::featurepb::{SplitLimits, StoreReport};
+use proto::healthpb::{DiskCondition, StoreHealth};
 use proto::metapb::{Region, RegionEpoch, StoreLabel};
 use proto::operatorpb::MergeSettings;
 use proto::pdpb::{KeyRange, OperatorStatus, StoreStats, TimeInterval};
@@ -356,4 +357,27 @@ fn a_survivor_that_missed_a_rollback_is_accepted_with_a_higher_version() {
     }
     park.cluster.region_heartbeat(at(2, 2, 7)).unwrap_err();
     park.cluster.region_heartbeat(at(2, 5, 7)).unwrap();
+}
+
+#[test]
+fn no_merge_starts_with_a_replica_on_a_slow_disk() {
+    let mut park = aligned(2);
+    let report = StoreHealth { store_id: 3, disk: DiskCondition::Slow as i32, ..Default::default() };
+    park.cluster.report_health(report).unwrap();
+    assert!(refusal(&mut park, 1, 2).contains("store 3 has a slow disk"));
+}
+
+#[test]
+fn a_merge_that_keeps_rolling_back_is_tried_ever_less_often() {
+    let (mut park, mut attempts) = (aligned(2), 0);
+    park.wait(2 * INTERVAL);
+    for _ in 0..70 {
+        park.round();
+        for source_id in park.cluster.schedule_merges(park.now_ms).unwrap() {
+            assert!(order(&mut park, source_id).is_some());
+            meta(&mut park, source_id).region_epoch.as_mut().unwrap().version += 2;
+            attempts += 1;
+        }
+    }
+    assert_eq!(attempts, 5, "700 s have room for pauses of 30, 60, 120 and 240 s");
 }

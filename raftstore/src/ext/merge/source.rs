@@ -40,7 +40,8 @@ use crate::{
 
 /// Like [`FROZEN`], from a replica that votes for a rollback. With the index 0, it asks the target to give up.
 const WANTS_ROLLBACK: i32 = ExtraMessageType::MsgWantRollbackMerge as i32;
-/// How many election timeouts a source waits for the commit. Its keys are unavailable meanwhile.
+/// How many election timeouts, or quorum latencies if those are longer, a source waits for the commit. Its keys are
+/// unavailable meanwhile. Only the leader measures the latency, but it also freezes first and so waits longest.
 const PATIENCE: u64 = 4;
 
 /// A peer's state for merges.
@@ -203,7 +204,8 @@ impl<E: Engine> Peer<E> {
 
         let frozen = self.ext.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
         frozen.votes.extend(wants_rollback.then_some(self.peer.id));
-        let is_late = self.ticks.now() >= frozen.since + PATIENCE * self.context.config.election_ticks as u64;
+        let timeout = PATIENCE * self.context.config.election_ticks.max(self.node.quorum_latency()) as u64;
+        let is_late = self.ticks.now() >= frozen.since + timeout;
         // A store that votes may lack the target, which could then still commit the merge.
         let is_confirmed = frozen.confirmed.len() == self.region.peers.len() && frozen.votes.is_empty();
         let tracker = self.node.raft.tracker();

@@ -306,7 +306,7 @@ impl<E: Engine> Cluster<E> {
         for region_id in [source_id, merge.target_id] {
             self.ext.merges.sources.remove(&region_id);
             if status != OperatorStatus::Success {
-                self.ext.merges.sizes.back_off(region_id, now_ms);
+                self.ext.merges.sizes.back_off(region_id, merge.dispatched.is_some(), now_ms);
             }
         }
         self.ext.merges.ended.push_front(Merge { status, detail, ended_ms: now_ms, ..merge });

@@ -69,6 +69,10 @@ impl<E: Engine> Cluster<E> {
         if view.health(store_id) != Health::Up {
             return Some(state(view.health(store_id)));
         }
+        // The source would stay frozen until that disk has caught up.
+        if let Some(veto) = self.disk_veto(store_id) {
+            return Some(veto.reason);
+        }
         let stats = self.stores.get(store_id).ok()?.stats.as_ref()?;
         // `available` is 0 on an almost full disk too, which still takes entries.
         if stats.is_busy {

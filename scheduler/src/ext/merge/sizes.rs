@@ -10,6 +10,8 @@ use crate::state::{RegionInfo, RegionTree};
 
 /// The pause after a failed merge, in which neither region merges automatically.
 const BACKOFF_MS: u64 = 30_000;
+/// Each failure that may have frozen the source doubles the next pause, up to this many times.
+const MAX_DOUBLINGS: u32 = 7;
 
 /// A region of at most this size counts as empty. Estimates include some deleted data.
 const EMPTY_BYTES: u64 = 64 << 10;
@@ -36,6 +38,7 @@ struct Entry {
     /// The first heartbeat since the last split; 0 = none yet.
     since_ms: u64,
     retry_ms: u64,
+    doublings: u32,
 }
 
 /// Each region's size and age.
@@ -60,7 +63,7 @@ impl Sizes {
                 && (&left.start_key, &right.end_key) == (&region.meta.start_key, &region.meta.end_key);
             let (source, target) = (self.0.get(&source.id)?, self.0.get(&target.id)?);
             let since_ms = source.since_ms.max(target.since_ms);
-            is_join.then_some(Entry { size: source.size.plus(target.size), since_ms, retry_ms: 0 })
+            is_join.then_some(Entry { size: source.size.plus(target.size), since_ms, ..Entry::default() })
         };
         let entry = merged().unwrap_or_default();
         for region_id in displaced {
@@ -89,17 +92,20 @@ impl Sizes {
         self.0.get(&region_id).is_some_and(|entry| (1..=EMPTY_BYTES).contains(&entry.size.bytes))
     }
 
-    pub(super) fn back_off(&mut self, region_id: u64, now_ms: u64) {
-        self.0.entry(region_id).and_modify(|entry| entry.retry_ms = now_ms + BACKOFF_MS);
+    pub(super) fn back_off(&mut self, region_id: u64, was_dispatched: bool, now_ms: u64) {
+        self.0.entry(region_id).and_modify(|entry| {
+            entry.retry_ms = now_ms + (BACKOFF_MS << entry.doublings);
+            entry.doublings = (entry.doublings + u32::from(was_dispatched)).min(MAX_DOUBLINGS);
+        });
     }
 
     /// The region's size, or why the region may not merge yet.
     pub(super) fn of_settled(&self, region_id: u64, interval_ms: u64, now_ms: u64) -> Result<Size, &'static str> {
-        let Entry { size, since_ms, retry_ms } = self.0.get(&region_id).copied().unwrap_or_default();
+        let Entry { size, since_ms, retry_ms, .. } = self.0.get(&region_id).copied().unwrap_or_default();
         if since_ms == 0 || now_ms.saturating_sub(since_ms) < interval_ms {
             Err("split-merge-interval-seconds has not passed since a split or a change of the scheduler leader")
         } else if now_ms < retry_ms {
-            Err("a merge failed in the last 30 seconds (tinykv-ctl scheduler operators)")
+            Err("a merge failed recently (tinykv-ctl scheduler operators)")
         } else if size.bytes == 0 {
             Err("the size of one of them is not known yet")
         } else {
