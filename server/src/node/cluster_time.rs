@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use client::SchedulerClient;
 use client::clock::{MemberClock, Owner, Reading};
@@ -12,9 +12,6 @@ use slog::Logger;
 use storage::raw::WallClock;
 
 use crate::clock::SystemClock;
-
-/// How long a check for a scheduler may delay the next report.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Replaces the wall clock in a member of a cluster.
 pub(super) struct ClusterTime {
@@ -42,8 +39,8 @@ impl ClusterTime {
         tokio::spawn(async move {
             while let Some(time) = used.upgrade() {
                 let pause = time.clock.compare(&scheduler).await;
-                // Without a majority, or with schedulers of an earlier release, the time is never confirmed.
-                if !time.is_known() && is_reachable(&scheduler).await {
+                // Without a majority, over a slow link, or with earlier releases, the time is never confirmed.
+                if !time.is_known() && scheduler.cluster_time().await.is_ok() {
                     time.compare_first(&scheduler).await;
                 }
                 drop(time);
@@ -75,10 +72,6 @@ impl WallClock for ClusterTime {
     fn is_known(&self) -> bool {
         self.is_compared.load(Ordering::Acquire) || self.clock.time().is_confirmed()
     }
-}
-
-async fn is_reachable(scheduler: &SchedulerClient) -> bool {
-    tokio::time::timeout(PROBE_TIMEOUT, scheduler.cluster_time()).await.is_ok_and(|time| time.is_ok())
 }
 
 fn monotonic_ms() -> u64 {
