@@ -24,8 +24,8 @@ use crate::stop::StopSignal;
 
 /// The limit on concurrent checks of a store.
 const MAX_CHECKS: usize = 4;
-/// How long a replica may take to reach the marker. The caller may first wait for other stores.
-const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a replica may take to reach the marker. The caller has a shorter limit unless commits are slow.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(25);
 /// The bytes that a scan reads between two pauses.
 const STEP_BYTES: usize = 256 << 10;
 
@@ -84,6 +84,7 @@ impl<E: Engine> Consistency for Service<E> {
                 let Ok(Ok(scan)) = tokio::time::timeout(MARKER_TIMEOUT, scan).await else {
                     return Err(Status::out_of_range("the replica lags behind its leader, or is receiving a snapshot"));
                 };
+                keep_alive(&updates);
                 run(scan, request.bytes_per_second, &updates).await.map_err(|error| {
                     if matches!(error, storage::Error::Corrupted { .. }) {
                         router.damaged(request.region_id, peer.id, error.to_string());

@@ -164,8 +164,8 @@ impl Checker<'_> {
                 format!("the leader on store {} cannot start the check: {}", leader.store_id, reason(&status)),
             )
         });
-        let streams = streams.into_iter().map(|stream| stream.and_then(|stream| marked.clone().map(|()| stream)));
-        let digests = join_all(streams.map(|stream| async { digest_from(stream?).await })).await;
+        let digests =
+            join_all(streams.into_iter().map(|stream| async { digest_from(stream?, marked.clone()?).await })).await;
         for (peer, digest) in region.peers.iter().zip(&digests) {
             let code = digest.as_ref().err().map(Status::code);
             if code == Some(Code::DeadlineExceeded) || (code == Some(LAGGING) && self.failing.contains(&peer.store_id))

@@ -9,13 +9,16 @@ use proto::checkpb::consistency_client::ConsistencyClient;
 use proto::checkpb::{CheckRequest, ChecksumResponse, Digest};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
+use tokio_stream::{Stream, StreamExt};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use crate::ctl::Ctl;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest silence during a scan.
+/// How long a replica may take to reach a marker that was committed at once.
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest silence of a store that waits for disks: during a scan, or the commit of the marker.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a store is skipped after a timeout.
 const SKIP_TIME: Duration = Duration::from_secs(120);
@@ -57,9 +60,12 @@ impl<'a> Stores<'a> {
         self.links.lock().await.insert(store_id, Link::SilentSince(Instant::now()));
     }
 
-    pub(super) async fn mark(&self, request: CheckRequest) -> Result<(), Status> {
+    /// Returns how long the leader took to commit the marker.
+    pub(super) async fn mark(&self, request: CheckRequest) -> Result<Duration, Status> {
         let mut client = self.client(request.peer.unwrap_or_default().store_id).await?;
-        timeout(CALL_TIMEOUT, client.mark(request)).await.map_err(|_| silent(CALL_TIMEOUT))?.map(drop)
+        let began = Instant::now();
+        timeout(SCAN_TIMEOUT, client.mark(request)).await.map_err(|_| silent(SCAN_TIMEOUT))??;
+        Ok(began.elapsed())
     }
 
     async fn client(&self, store_id: u64) -> Result<ConsistencyClient<Channel>, Status> {
@@ -79,11 +85,17 @@ impl<'a> Stores<'a> {
     }
 }
 
-pub(super) async fn digest_from(mut stream: Streaming<ChecksumResponse>) -> Result<Digest, Status> {
-    while let Some(response) = timeout(SCAN_TIMEOUT, stream.message()).await.map_err(|_| silent(SCAN_TIMEOUT))?? {
-        if let Some(digest) = response.digest {
+pub(super) async fn digest_from(
+    mut stream: impl Stream<Item = Result<ChecksumResponse, Status>> + Unpin,
+    commit_time: Duration,
+) -> Result<Digest, Status> {
+    let lagging = |_| Status::new(LAGGING, "the replica lags behind its leader, or is receiving a snapshot");
+    let mut next = timeout(LAG_TIMEOUT + 2 * commit_time, stream.next()).await.map_err(lagging)?;
+    while let Some(response) = next {
+        if let Some(digest) = response?.digest {
             return Ok(digest);
         }
+        next = timeout(SCAN_TIMEOUT, stream.next()).await.map_err(|_| silent(SCAN_TIMEOUT))?;
     }
     Err(Status::unavailable("it stopped during the check"))
 }
@@ -102,5 +114,22 @@ pub(super) fn reason(status: &Status) -> String {
         Code::Unimplemented => "the store runs an earlier release; upgrade it".to_owned(),
         Code::Unavailable | Code::Unknown => format!("the store is unreachable: {}", status.message()),
         _ => status.message().to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_may_lag_longer_after_a_slow_commit() {
+        for (commit_seconds, error) in [(0, Some(LAGGING)), (4, None)] {
+            let stream = Box::pin(futures_util::stream::once(async {
+                tokio::time::sleep(Duration::from_secs(8)).await;
+                Ok(ChecksumResponse { digest: Some(Digest::default()) })
+            }));
+            let digest = digest_from(stream, Duration::from_secs(commit_seconds)).await;
+            assert_eq!(digest.err().map(|status| status.code()), error);
+        }
     }
 }
