@@ -229,10 +229,14 @@ struct Cluster {
 }
 
 impl Cluster {
+    fn security(&self) -> SecuritySettings {
+        let [ca_path, cert_path, key_path] = self.target.certificates.clone();
+        SecuritySettings { ca_path, cert_path, key_path, ..Default::default() }
+    }
+
     async fn connect(&mut self) -> ctl::Result<&Ctl> {
         if self.connected.is_none() {
-            let [ca_path, cert_path, key_path] = self.target.certificates.clone();
-            let settings = SecuritySettings { ca_path, cert_path, key_path, ..Default::default() };
+            let settings = self.security();
             let schedulers = self.target.schedulers.clone();
             let ctl = match self.timeout {
                 Some(timeout) => Ctl::connect_with_timeout(schedulers, &settings, timeout).await,
@@ -264,6 +268,8 @@ async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl:
                 Ok(ctl) => ctl.health().await,
                 Err(error) => HealthReport::of_error(&error),
             };
+            let schedulers = cluster.target.schedulers.clone();
+            let health = health.with_outage_causes(schedulers, &cluster.security(), cluster.timeout).await;
             cluster.has_failed = !health.is_healthy();
             Ok(Some(if is_json { health.to_list() } else { health.to_words() }))
         }

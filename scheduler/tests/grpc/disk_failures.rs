@@ -134,8 +134,8 @@ async fn writes_on_a_hung_disk_end_as_undetermined_and_health_names_it() {
     assert_eq!(etcd.range(RangeRequest { key: "key".into(), ..Default::default() }).await.unwrap().get_ref().count, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_lease_ends_by_the_clock_that_counts_a_suspend() {
+/// A leader and two followers that vote.
+async fn group() -> (TestScheduler, [TestScheduler; 2]) {
     let leader = TestScheduler::start_on(MemEngine::new(), HandClock::voting(1_000_000), "127.0.0.1:0").await;
     let followers = [TestScheduler::start_joining(&leader).await, TestScheduler::start_joining(&leader).await];
     wait_until(async || {
@@ -144,6 +144,26 @@ async fn the_lease_ends_by_the_clock_that_counts_a_suspend() {
         list.is_ok_and(|list| list.get_ref().members.iter().filter(|member| !member.is_learner).count() == 3)
     })
     .await;
+    (leader, followers)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_leader_a_healthy_member_names_the_full_disk_of_another() {
+    let (healthy, [full, stopped]) = group().await;
+    stopped.stop().await;
+    full.engine.faults().set_free_bytes(Some(0));
+    let healthy = healthy.restart().await;
+    let endpoints = client::Endpoints::from(vec![healthy.address.clone(); 2]);
+    wait_until(async || {
+        let problems = endpoints.clone().scheduler_problems().await;
+        matches!(&problems[..], [only] if only.kind == "low-disk" && only.cause.contains(&full.address))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lease_ends_by_the_clock_that_counts_a_suspend() {
+    let (leader, followers) = group().await;
     let mut etcd = KvClient::new(leader.channel().await);
     etcd.put(PutRequest { key: "key".into(), ..Default::default() }).await.unwrap();
     let [first, second] = followers;

@@ -6,8 +6,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use client::Endpoints;
 use proto::healthpb::{GetHealthResponse, Problem, Severity};
 use proto::metapb::{PeerRole, Region, Store};
+use security::Security;
 use serde_json::{Value, json};
 
 use super::error::is_denied;
@@ -16,6 +18,7 @@ use super::{Cell, Ctl, Error, Output, Result};
 
 /// The kind of problem which says that the list is incomplete.
 const UNKNOWN: &str = "health-unknown";
+const NO_LEADER: &str = "no-scheduler-leader";
 const DENIED: &str = "health-denied";
 
 /// A cluster's problems, the most severe first.
@@ -32,11 +35,11 @@ impl HealthReport {
     pub fn of_error(error: &Error) -> Self {
         Self(vec![match error {
             Error::Scheduler(cause) if cause.is_retryable() => problem(
-                "no-scheduler-leader",
+                NO_LEADER,
                 Severity::Critical,
                 format!("No scheduler leader responds ({cause})."),
-                "Check --scheduler and the certificates, and start a majority of the schedulers. If they run, their \
-                 /ready shows whether a disk is full or hung.",
+                "Check --scheduler and the certificates, and make sure that a majority of the schedulers run and can \
+                 write to their disks.",
             ),
             Error::Scheduler(cause) if is_denied(cause) => problem(
                 DENIED,
@@ -51,6 +54,23 @@ impl HealthReport {
                 "Check --scheduler, the certificates and the scheduler's log.",
             ),
         }])
+    }
+
+    /// If no scheduler leads, adds the faults that the schedulers at `addresses` know of.
+    pub async fn with_outage_causes(
+        mut self,
+        addresses: Vec<String>,
+        security: &security::Settings,
+        timeout: Option<Duration>,
+    ) -> Self {
+        let log = slog::Logger::root(slog::Discard, slog::o!());
+        if self.0.iter().all(|problem| problem.kind != NO_LEADER) {
+            return self;
+        }
+        let Ok(security) = Security::open(security, &log) else { return self };
+        let endpoints = Endpoints::new(addresses, security).with_timeout(timeout.unwrap_or(Duration::MAX));
+        self.0.extend(endpoints.scheduler_problems().await);
+        Self::new(self.0)
     }
 
     /// Whether no problem needs an operator.

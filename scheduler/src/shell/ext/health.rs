@@ -43,7 +43,9 @@ impl<E: Engine> Health for HealthService<E> {
             store_states: cluster.store_states().into_iter().map(|(id, state)| (id, state.to_owned())).collect(),
             ..response(problems)
         });
-        self.0.reply(result.or_else(|error| self.0.outage_causes().map(response).ok_or(error)))
+        // A caller without a header has already searched for a leader in vain. Others retry during an election.
+        let causes = || if request.get_ref().header.is_none() { self.0.known_faults() } else { self.0.outage_causes() };
+        self.0.reply(result.or_else(|error| causes().map(response).ok_or(error)))
     }
 }
 
@@ -67,8 +69,14 @@ impl<E: Engine> Node<E> {
 
     /// If this scheduler cannot serve, and knows no other leader: the faults that explain it.
     pub(crate) fn outage_causes(&self) -> Option<Vec<HealthProblem>> {
+        let has_failed = self.replica.view().borrow().failure.is_some();
+        if has_failed { self.known_faults() } else { None }
+    }
+
+    /// The faults of all members as causes of an outage, unless another scheduler leads.
+    fn known_faults(&self) -> Option<Vec<HealthProblem>> {
         let view = self.replica.view().borrow().clone();
-        if view.failure.is_none() || (!view.leads && view.leader_id != 0) {
+        if !view.leads && view.leader_id != 0 {
             return None;
         }
         let mut problems = self.scheduler_problems();
