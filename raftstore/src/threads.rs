@@ -1,4 +1,4 @@
-//! The production driver: a thread for each stage, and one that ticks.
+//! The production driver: a thread for each stage, one that ticks, and one for the watchdog.
 //!
 //! Every thread waits on a channel and does nothing until something arrives. The first fatal error of any stage, be it a panic, is
 //! reported once; the other threads run on as far as they can, until the store is stopped.
@@ -76,8 +76,13 @@ pub fn start<E: Engine, T: Transport>(
     if lendable {
         parts.router.set_shortcut(Box::new(IdlePollers { slots, watch: watch.clone() }));
     }
-    let router = parts.router.clone();
-    others.push(watch.spawn("raft-tick".to_owned(), "tick", move || run_ticks(&router, tick_interval, &stopped))?);
+    let spawn_ticker = |name: &str, on_tick: fn(&Router<E>)| {
+        let (router, stopped) = (parts.router.clone(), stopped.clone());
+        watch.spawn(name.to_owned(), "tick", move || run_ticks(|| on_tick(&router), tick_interval, &stopped))
+    };
+    others.push(spawn_ticker("raft-tick", Router::tick_mailboxes)?);
+    #[cfg(not(core_only))]
+    others.push(spawn_ticker("watchdog", crate::ext::hooks::on_watchdog_tick)?);
     Ok(RunningStore { router: parts.router, pollers, others, stop_ticks, fatal })
 }
 
@@ -217,11 +222,11 @@ fn run_worker<E: Engine>(mut worker: Worker<E>) -> Result<()> {
     Ok(())
 }
 
-fn run_ticks<E: Engine>(router: &Router<E>, interval: Duration, stopped: &Receiver<()>) -> Result<()> {
+fn run_ticks(on_tick: impl Fn(), interval: Duration, stopped: &Receiver<()>) -> Result<()> {
     let ticks = tick(interval);
     loop {
         select! {
-            recv(ticks) -> _ => router.tick(),
+            recv(ticks) -> _ => on_tick(),
             recv(stopped) -> _ => return Ok(()),
         }
     }

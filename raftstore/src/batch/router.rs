@@ -421,6 +421,13 @@ impl<E: Engine> Router<E> {
 
     /// One tick of the clock for the store and its peers.
     pub fn tick(&self) {
+        #[cfg(not(core_only))]
+        hooks::on_watchdog_tick(self);
+        self.tick_mailboxes();
+    }
+
+    /// The part of a tick that may run peers on the caller's thread, and so read from the disk.
+    pub(crate) fn tick_mailboxes(&self) {
         self.shared.store.set_tick_due();
         self.notify_store();
         let mut due: Vec<_> = self.awake().values().cloned().collect();

@@ -13,7 +13,10 @@
 //! A region that advances after a stall is *slow*, and not hung. Only the last limit applies to its next requests, or
 //! no write could ever succeed on a very slow disk or link.
 //!
-//! Owner: shared. Any thread registers, and the thread that ticks checks. Invariants:
+//! A blocked poller publishes no status, so its peers seem to lead long after they were replaced. After
+//! [`STALL_TICKS`] such a store responds with `NotLeader`, because clients stay with a store that is only busy.
+//!
+//! Owner: shared. Any thread registers, and one that never uses the disk checks. Invariants:
 //!
 //! - A command that may be in the log ends as [`Refusal::OutcomeUnknown`]. It is not withdrawn.
 //! - A write's guard is released early only if its term is over. Every later snapshot then follows an entry of a later
@@ -211,6 +214,8 @@ struct State {
     stalled: BTreeSet<u64>,
     /// The slow regions, with the ticks for which they still count as such.
     slow: BTreeMap<u64, u64>,
+    /// The ticks since a poller last handled one.
+    unhandled_ticks: u64,
 }
 
 impl Watchdog {
@@ -226,6 +231,11 @@ impl Watchdog {
             total: LONGEST_WAIT * without_progress,
         };
         Self { limits, state: Mutex::default() }
+    }
+
+    /// Records that a poller runs.
+    pub(crate) fn on_store_tick(&self) {
+        lock(&self.state).unhandled_ticks = 0;
     }
 }
 
@@ -251,6 +261,9 @@ impl<E: Engine> Router<E> {
         let responder = Arc::new(Responder(Mutex::new(Parts { guard, sender: Some(sender) })));
         let Watchdog { limits, state } = &self.ext().watchdog;
         let mut state = lock(state);
+        if state.unhandled_ticks >= limits.without_progress {
+            return Err(Refusal::NotLeader { region_id, leader: None });
+        }
         let wait = Wait {
             responder: Arc::<Responder<T>>::downgrade(&responder),
             region_id,
@@ -275,11 +288,18 @@ impl<E: Engine> Router<E> {
         lock(&self.ext().watchdog.state).slow.contains_key(&region_id)
     }
 
+    /// Whether no poller has run for so long that clients should try other stores.
+    pub fn is_blocked(&self) -> bool {
+        let Watchdog { limits, state } = &self.ext().watchdog;
+        lock(state).unhandled_ticks >= limits.without_progress
+    }
+
     /// Ends the waits that have reached a limit. Called at every tick.
     pub(crate) fn expire_waits(&self) {
         let Watchdog { limits, state } = &self.ext().watchdog;
         let (mut waits, were_stalled) = {
             let mut state = lock(state);
+            state.unhandled_ticks += 1;
             (std::mem::take(&mut state.waits), state.stalled.clone())
         };
         let (mut statuses, mut stalled, mut slow) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());

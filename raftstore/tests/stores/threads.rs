@@ -2,6 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, mpsc},
+    task::{Context, Wake, Waker},
     thread::{self, ThreadId},
     time::Duration,
 };
@@ -12,12 +13,15 @@ use proto::{
     raft_serverpb::{RaftMessage, StoreIdent},
 };
 use raftstore::{
-    Config, Engines, Error, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Transport, Write,
+    Config, Engines, Error, RaftStorage, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Transport, Write,
     WriteCommand,
     store::{Layout, bootstrap},
     threads::RunningStore,
 };
-use storage::{Cf, Engine, MemEngine, Reader};
+use storage::{
+    Cf, Engine, MemEngine, Reader,
+    ext::watchdog::{Wait, Watchdog},
+};
 
 type Routers = Arc<Mutex<Vec<Router<MemEngine>>>>;
 
@@ -177,19 +181,59 @@ impl Transport for Broken {
     fn flush(&mut self) {}
 }
 
-#[test]
-fn a_stage_that_panics_is_reported_as_fatal() {
+/// Starts one of three stores, with short ticks.
+fn start_alone(transport: impl Transport) -> RunningStore<MemEngine> {
     let regions = bootstrap::initial_regions(&[1, 2, 3], &mut (10..)).unwrap();
     let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
     bootstrap::write_ident(&engines, &StoreIdent { cluster_id: 1, store_id: 1, ..Default::default() }).unwrap();
     bootstrap::create_initial_peer(&engines, 1, &regions[0]).unwrap();
     let reports = Arc::new(Reports::default());
     let parts =
-        raftstore::build(Config::default(), Layout::default(), engines, snapshots(), Broken, reports, &logger())
+        raftstore::build(Config::default(), Layout::default(), engines, snapshots(), transport, reports, &logger())
             .unwrap();
-    let store = raftstore::threads::start(parts, Duration::from_millis(1), &logger()).unwrap();
+    raftstore::threads::start(parts, Duration::from_millis(1), &logger()).unwrap()
+}
+
+#[test]
+fn a_stage_that_panics_is_reported_as_fatal() {
+    let store = start_alone(Broken);
     // Its first election sends messages.
     assert!(matches!(store.fatal().recv().unwrap(), Error::Panicked { .. }));
+    store.stop();
+}
+
+/// Blocks the tick thread in a borrowed poller, as a hung read does: it signals once, and waits for the receiver's end.
+#[derive(Clone)]
+struct Hanging(mpsc::SyncSender<()>);
+
+impl Transport for Hanging {
+    fn send(&mut self, _message: RaftMessage) {}
+
+    fn flush(&mut self) {
+        while thread::current().name() == Some("raft-tick") && self.0.send(()).is_ok() {}
+    }
+}
+
+struct Signal(mpsc::Sender<()>);
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        let _ = self.0.send(());
+    }
+}
+
+#[test]
+fn a_wait_ends_while_the_tick_thread_is_blocked() {
+    const LIMIT: Duration = Duration::from_secs(30);
+    let ((hang, hung), (wake, woken)) = (mpsc::sync_channel(0), mpsc::channel());
+    let store = start_alone(Hanging(hang));
+    hung.recv_timeout(LIMIT).expect("the tick thread borrows the poller");
+    let mut expiry = RaftStorage::new(store.router().clone()).watch(store.router().region_ids()[0], Wait::Scheduler);
+    let waker = Waker::from(Arc::new(Signal(wake)));
+    while expiry.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+        woken.recv_timeout(LIMIT).expect("the watchdog runs");
+    }
+    drop(hung);
     store.stop();
 }
 

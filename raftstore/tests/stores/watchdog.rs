@@ -278,4 +278,8 @@ fn a_request_in_the_mailbox_of_a_blocked_poller_ends() {
     (0..15 * SECOND).for_each(|_| parts.router.tick());
     assert!(matches!(write.response(), Err(Error::Undetermined { .. })));
     assert!(read.error().server_is_busy.is_some());
+    assert_eq!(test.run(get()).error().not_leader.expect("the retry is sent to another store").leader, None);
+    test.cluster.store(test.leader).parts = Some(parts);
+    test.heal();
+    assert_eq!(test.put().response(), &Ok(()));
 }

@@ -45,6 +45,8 @@ pub(crate) use split::{
     before_split_check, on_no_split_key, on_split_keys_rejected, override_split_check, override_split_check_due,
     override_split_parts,
 };
+#[cfg(not(core_only))]
+pub(crate) use store::on_watchdog_tick;
 pub(crate) use store::{
     after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_peer_loaded, on_router_tick,
     on_store_message, on_store_tick, on_tombstone_loaded,

@@ -60,7 +60,11 @@ pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<R
 /// The router ticks the peers in `due`.
 pub(crate) fn on_router_tick<E: Engine>(router: &Router<E>, due: &mut Vec<Arc<PeerMailbox<E>>>) {
     router.add_hibernating_turns(due);
-    #[cfg(not(core_only))]
+}
+
+/// A tick that comes even while the disk hangs. It must not use an engine, the region map or a mailbox.
+#[cfg(not(core_only))]
+pub(crate) fn on_watchdog_tick<E: Engine>(router: &Router<E>) {
     router.expire_waits();
 }
 
@@ -75,6 +79,8 @@ pub(crate) fn on_store_tick<E: Engine>(
     router: &Router<E>,
     is_due: bool,
 ) -> Option<StoreStats> {
+    #[cfg(not(core_only))]
+    router.ext().watchdog.on_store_tick();
     let is_urgent = store.refresh_corrupted(router);
     (is_due || is_urgent).then(|| StoreStats {
         damaged_regions_id: store.ext.corrupted.clone(),
