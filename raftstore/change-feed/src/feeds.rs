@@ -219,6 +219,12 @@ impl<H: History> Feeds<H> {
         self.end_region(region_id, &congested(region_id));
     }
 
+    /// Ends the subscriptions of a region so that their clients try another store.
+    pub fn redirect(&mut self, region_id: u64) {
+        let not_leader = Some(NotLeader { region_id, leader: None });
+        self.end_region(region_id, &Error { not_leader, ..Default::default() });
+    }
+
     /// Ends a subscription.
     pub fn end(&mut self, number: u64, error: Error) {
         if let Some(address) = self.forget(number) {

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use change_feed::errors::busy;
 use change_feed::{Feeds, News, Told, Versions, Wanted, region, size_of_row};
 use proto::cdcpb::event::{Entries, Event as What};
 use proto::cdcpb::{Event, ResolvedTs};
@@ -15,11 +16,12 @@ use proto::metapb::RegionEpoch;
 use raftstore::Router;
 use raftstore::event::Interest;
 use storage::Engine;
+use storage::ext::watchdog::Wait;
 use storage::kv::AnyStorage;
 use storage::mvcc::physical;
 use storage::txn::TxnStore;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::inbox::{Inbox, Input};
 use super::outlet::{Held, Memory, Outlet};
@@ -148,24 +150,51 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             return;
         };
         let Some(ticket) = self.feeds.subscribe(wanted.clone(), place) else { return };
+        if self.parts.router.is_blocked() {
+            return self.feeds.redirect(region_id);
+        }
         self.count();
+        let opening = self.watch_opening(region_id, ticket.number());
         let task =
             scan::Task { ticket, wanted, since, outlet, inbox: self.inbox.clone(), threads: self.threads.clone() };
         let (runtime, store) = (self.runtime.clone(), self.parts.store.clone());
-        region::open(&self.parts.router, region_id, epoch, move |opened| match opened {
-            Ok(snapshot) => drop(runtime.spawn(task.run(snapshot, store))),
-            Err(error) => task.inbox.put(Input::Failed { number: task.ticket.number(), error }),
+        region::open(&self.parts.router, region_id, epoch, move |opened| {
+            drop(opening);
+            match opened {
+                Ok(snapshot) => drop(runtime.spawn(task.run(snapshot, store))),
+                Err(error) => task.inbox.put(Input::Failed { number: task.ticket.number(), error }),
+            }
         });
+    }
+
+    /// Ends a subscription unless the result is dropped within the watchdog's limits.
+    fn watch_opening(&self, region_id: u64, number: u64) -> oneshot::Sender<()> {
+        let ((opening, opened), inbox, store) =
+            (oneshot::channel::<()>(), self.inbox.clone(), self.parts.store.clone());
+        self.runtime.spawn(async move {
+            // Unlike a wait for keys, this kind leaves it to the peer to say whether it leads.
+            if let Err(error) = store.watched(region_id, Wait::Scheduler, opened).await {
+                inbox.put(Input::Failed { number, error: busy(&error) });
+            }
+        });
+        opening
     }
 
     /// Finds out for all regions whether everything has come that was committed up to `ts`.
     fn round(&mut self, ts: u64) {
+        // A blocked peer emits no event when it is replaced.
+        if self.parts.router.is_blocked() {
+            for region_id in Vec::from_iter(self.feeds.regions()) {
+                self.feeds.redirect(region_id);
+            }
+        }
         self.feeds.confirm_empty(ts);
         for region_id in self.feeds.regions() {
             let (inbox, store, router) = (self.inbox.clone(), self.parts.store.clone(), self.parts.router.clone());
             self.runtime.spawn(async move {
-                store.wait_for_commits(region_id, ts).await;
-                region::confirm(&router, region_id, move || inbox.put(Input::Confirmed { region_id, ts }));
+                if store.watched(region_id, Wait::Keys, store.wait_for_commits(region_id, ts)).await.is_ok() {
+                    region::confirm(&router, region_id, move || inbox.put(Input::Confirmed { region_id, ts }));
+                }
             });
         }
     }
@@ -227,5 +256,91 @@ impl Clients {
                 outlet.send_resolved(ResolvedTs { regions, ts, request_id });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use change_feed::Address;
+    use proto::metapb::Region;
+    use proto::raft_serverpb::{RaftMessage, StoreIdent};
+    use proto::{cdcpb, pdpb};
+    use raftstore::snapshot::{MemDir, SnapshotStore};
+    use raftstore::store::{Layout, bootstrap};
+    use raftstore::{Config, Engines, RaftStorage, RegionCallback, SchedulerLink, SplitIdsCallback, Transport};
+    use storage::MemEngine;
+
+    use super::*;
+    use crate::change_feed::outlet;
+
+    #[derive(Clone)]
+    struct Disconnected;
+
+    impl Transport for Disconnected {
+        fn send(&mut self, _: RaftMessage) {}
+        fn flush(&mut self) {}
+    }
+
+    impl SchedulerLink for Disconnected {
+        fn region_heartbeat(&self, _: pdpb::RegionHeartbeatRequest) {}
+        fn store_heartbeat(&self, _: pdpb::StoreStats) {}
+        fn ask_split(&self, _: Region, _: u32, _: SplitIdsCallback) {}
+        fn ask_region(&self, _: &Region, _: RegionCallback) {}
+        fn report_split(&self, _: Vec<Region>) {}
+        fn has_admitted(&self) -> bool {
+            true
+        }
+    }
+
+    #[track_caller]
+    fn end_of(feeds: &mut Feeds<Versions<MemEngine>>) -> cdcpb::Error {
+        match feeds.take_told().pop() {
+            Some(Told { news: News::Ended(error), .. }) => error,
+            other => panic!("the subscription has not ended: {other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn subscriptions_end_if_their_peer_never_responds() {
+        let (kv, region) = (MemEngine::new(), bootstrap::initial_regions(&[1], &mut (10..)).unwrap().remove(0));
+        let engines = Engines { kv: kv.clone(), raft: MemEngine::new() };
+        bootstrap::write_ident(&engines, &StoreIdent { cluster_id: 1, store_id: 1, ..Default::default() }).unwrap();
+        bootstrap::create_initial_peer(&engines, 1, &region).unwrap();
+        let snapshots = SnapshotStore::new(Arc::new(MemDir::new()), kv.clone());
+        let (link, log) = (Arc::new(Disconnected), slog::Logger::root(slog::Discard, slog::o!()));
+        // Its poller never runs.
+        let stages =
+            raftstore::build(Config::default(), Layout::default(), engines, snapshots, Disconnected, link, &log)
+                .unwrap();
+        let (router, metrics) = (&stages.router, Arc::new(Metrics::new()));
+        let store = TxnStore::new(RaftStorage::new(router.clone()), Default::default());
+        let ((sender, inputs), memory) = (channel(), Memory::new(1 << 20, &metrics.feed_bytes));
+        let (outlet, _client) = outlet::open(&memory, None, crate::stop::pair().1);
+        let mut worker = Worker {
+            inbox: Arc::new(Inbox::new(sender, memory.clone())),
+            feeds: Feeds::new(Versions(kv.clone())),
+            clients: Clients { outlets: [(1, outlet)].into(), resolved: BTreeMap::new(), metrics: metrics.clone() },
+            parts: Parts { cluster_id: 1, kv, router: router.clone(), store, memory: 1 << 20, metrics },
+            runtime: Handle::current(),
+            threads: Arc::new(Semaphore::new(SCANS)),
+        };
+        let address = Address { stream: 1, request_id: 1, region_id: region.id };
+        let wanted = || Wanted { address, start: Bytes::new(), end: Bytes::new(), old_values: false };
+
+        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap());
+        for _ in 0..300 {
+            router.tick();
+            tokio::task::yield_now().await;
+        }
+        inputs.try_iter().for_each(|input| worker.look_at(input));
+        assert!(end_of(&mut worker.feeds).server_is_busy.is_some());
+
+        // By now the store counts as blocked, for new subscriptions and for existing ones.
+        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap());
+        assert!(end_of(&mut worker.feeds).not_leader.is_some());
+        assert!(worker.feeds.subscribe(wanted(), ()).is_some());
+        worker.round(1);
+        assert!(end_of(&mut worker.feeds).not_leader.is_some());
     }
 }
