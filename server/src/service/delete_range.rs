@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use proto::keyspace;
 use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
 use storage::ext::watchdog::Wait;
@@ -18,6 +19,11 @@ enum Step {
     Done(Box<DeleteRangeResponse>),
 }
 
+/// Runs until the deletion is decided. Returns the response, unless it has reported that earlier.
+type Deletion = BoxFuture<'static, Option<DeleteRangeResponse>>;
+/// Runs a deletion while it is announced.
+type Announce = Box<dyn FnOnce(Deletion) -> BoxFuture<'static, client::Result<Option<DeleteRangeResponse>>> + Send>;
+
 impl<S: AnyStorage> TxnCommands<S> {
     pub(super) async fn delete_range(
         &self,
@@ -29,31 +35,43 @@ impl<S: AnyStorage> TxnCommands<S> {
         let Some(announcer) = self.range_deletions.clone().filter(|_| may_delete) else {
             return self.run(request, room).await;
         };
+        let announce: Announce =
+            Box::new(move |deletion| Box::pin(async move { announcer.run(keyspace, deletion).await }));
+        self.delete_announced(request, room, announce).await
+    }
+
+    async fn delete_announced(
+        &self,
+        request: DeleteRangeRequest,
+        room: &Arc<AnswerRoom>,
+        announce: Announce,
+    ) -> DeleteRangeResponse {
         let (commands, room) = (self.clone(), room.clone());
         let region_id = request.context.as_ref().map_or(0, |ctx| ctx.region_id);
         let (progress, mut steps) = mpsc::unbounded_channel();
+        let completion = progress.clone();
+        let announced = announce(Box::pin(async move {
+            progress.send(Step::Announced).ok()?;
+            let response = commands.run(request, &room).await;
+            if !response.is_misplaced() {
+                return Some(response);
+            }
+            let may_be_pending = response.region_error().is_some_and(|error| error.stale_command.is_some());
+            let _cancelled = progress.send(Step::Done(Box::new(response)));
+            if may_be_pending {
+                commands.store().wait_for_range_writes().await;
+            }
+            None
+        }));
         // A proposal outlives a cancelled or undetermined request, so its announcement must too.
         tokio::spawn(async move {
-            let deletion = async {
-                progress.send(Step::Announced).ok()?;
-                let response = commands.run(request, &room).await;
-                if !response.is_misplaced() {
-                    return Some(response);
-                }
-                let may_be_pending = response.region_error().is_some_and(|error| error.stale_command.is_some());
-                let _cancelled = progress.send(Step::Done(Box::new(response)));
-                if may_be_pending {
-                    commands.store().wait_for_range_writes().await;
-                }
-                None
-            };
-            let response = announcer.run(keyspace, deletion).await.unwrap_or_else(|error| {
+            let response = announced.await.unwrap_or_else(|error| {
                 Some(DeleteRangeResponse::failed(storage::Error::server_is_busy(format!(
                     "nothing was deleted, because the scheduler has not recorded the range deletion: {error}"
                 ))))
             });
             if let Some(response) = response {
-                let _cancelled = progress.send(Step::Done(Box::new(response)));
+                let _cancelled = completion.send(Step::Done(Box::new(response)));
             }
         });
         let mut has_begun = false;
@@ -71,5 +89,108 @@ impl<S: AnyStorage> TxnCommands<S> {
             true => storage::Error::Undetermined { reason: error.to_string() },
             false => error,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use proto::errorpb;
+    use proto::kvrpcpb::Context;
+    use storage::ext::watchdog::{Expiry, Watchdog};
+    use storage::ext::{Replica, SharedState, Unreplicated};
+    use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+    use storage::{CasOutcome, Cf, CompareAndSwap, Error, MemEngine, Modify, RegionReader, Standalone};
+    use tokio::sync::oneshot;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::metrics::Metrics;
+    use crate::service::answers::AnswerMemory;
+
+    const LIMIT: Duration = Duration::from_secs(12);
+
+    /// A leader whose writes end as undetermined after `write_time`, and stay pending.
+    #[derive(Clone)]
+    struct Stalled {
+        data: Standalone<MemEngine>,
+        write_time: Duration,
+        pending: Arc<Mutex<Option<WriteGuard>>>,
+    }
+
+    impl Watchdog for Stalled {
+        fn watch(&self, _region_id: u64, _wait: Wait) -> Expiry {
+            Box::pin(sleep(LIMIT).map(|()| Error::server_is_busy("expired")))
+        }
+    }
+
+    impl KvStorage for Stalled {
+        type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
+
+        async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
+            self.data.reader(ctx, from).await
+        }
+
+        async fn write(&self, _: &Context, _: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
+            *self.pending.lock().unwrap() = guard;
+            sleep(self.write_time).await;
+            Err(Error::Undetermined { reason: "stalled".into() })
+        }
+
+        async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
+            self.data.compare_and_swap(ctx, cas).await
+        }
+
+        fn scoped(&self, _scope: Scope) -> Self {
+            self.clone()
+        }
+
+        fn replica(&self) -> impl Replica<Self::Reader> {
+            Unreplicated::from(SharedState::default().with_watchdog(self.clone()))
+        }
+    }
+
+    /// Returns the storage, the deletion's error, and a signal for the end of its announcement.
+    async fn delete(announce_time: Duration, write_time: Duration) -> (Stalled, errorpb::Error, oneshot::Receiver<()>) {
+        let leader = Stalled { data: Standalone::new(MemEngine::new()), write_time, pending: Arc::default() };
+        let put = Modify::Put { cf: Cf::Default, key: "k".into(), value: "v".into() };
+        leader.data.write(&Context::default(), vec![put], None).await.unwrap();
+        let (metrics, (end, ended)) = (Arc::new(Metrics::new()), oneshot::channel());
+        let room = AnswerMemory::new(1 << 20, &metrics).room(None);
+        let commands = TxnCommands::new(leader.clone(), Default::default(), 0, Default::default(), metrics);
+        let request = DeleteRangeRequest { start_key: "a".into(), end_key: "z".into(), ..Default::default() };
+        let announce: Announce = Box::new(move |deletion| {
+            Box::pin(async move {
+                sleep(announce_time).await;
+                let response = deletion.await;
+                let _ = end.send(());
+                Ok(response)
+            })
+        });
+        let response = commands.delete_announced(request, &room, announce);
+        let error = timeout(2 * LIMIT, response).await.expect("a response in time").region_error;
+        (leader, error.expect("a region error"), ended)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deletion_that_expires_before_its_announcement_never_begins() {
+        let (leader, error, ended) = delete(3 * LIMIT, Duration::ZERO).await;
+        assert!(error.server_is_busy.is_some(), "{error:?}");
+        timeout(10 * LIMIT, ended).await.expect("the announcement ends").unwrap();
+        assert!(leader.pending.lock().unwrap().is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_undetermined_deletion_stays_announced_until_it_is_decided() {
+        for (write_time, cause) in [(LIMIT / 2, "stalled"), (3 * LIMIT, "expired")] {
+            let (leader, error, mut ended) = delete(Duration::ZERO, write_time).await;
+            assert!(error.stale_command.is_some() && error.message.contains(cause), "{error:?}");
+            assert!(timeout(10 * LIMIT, &mut ended).await.is_err(), "the write may still be applied");
+            assert!(leader.pending.lock().unwrap().take().is_some());
+            timeout(LIMIT, ended).await.expect("the announcement ends").unwrap();
+        }
     }
 }
