@@ -133,7 +133,9 @@ impl<E: Engine> Pooled<E> {
         let inner = self.inner.clone();
         let run = move || work(inner).now_or_never().expect("invariant: the standalone store never waits for a task");
         // The write goes on after a timeout, and keeps its latches.
-        let written = stages::during(Stage::Sync, tokio::time::timeout(STANDALONE_WAIT, in_pool(run))).await;
+        // Boxed, so that the timer does not enlarge the future of every command, in a cluster too.
+        let limited = Box::pin(tokio::time::timeout(STANDALONE_WAIT, in_pool(run)));
+        let written = stages::during(Stage::Sync, limited).await;
         written.map_err(|_| storage::Error::Undetermined {
             reason: format!("the store's disk has not responded within {STANDALONE_WAIT:?}"),
         })??
