@@ -131,7 +131,7 @@ mod tests {
         type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
         async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
-            self.data.reader(ctx, from).await
+            KvStorage::reader(&self.data, ctx, from).await
         }
 
         async fn write(&self, _: &Context, _: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
@@ -141,7 +141,7 @@ mod tests {
         }
 
         async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-            self.data.compare_and_swap(ctx, cas).await
+            KvStorage::compare_and_swap(&self.data, ctx, cas).await
         }
 
         fn scoped(&self, _scope: Scope) -> Self {
@@ -157,7 +157,7 @@ mod tests {
     async fn delete(announce_time: Duration, write_time: Duration) -> (Stalled, errorpb::Error, oneshot::Receiver<()>) {
         let leader = Stalled { data: Standalone::new(MemEngine::new()), write_time, pending: Arc::default() };
         let put = Modify::Put { cf: Cf::Default, key: "k".into(), value: "v".into() };
-        leader.data.write(&Context::default(), vec![put], None).await.unwrap();
+        KvStorage::write(&leader.data, &Context::default(), vec![put], None).await.unwrap();
         let (metrics, (end, ended)) = (Arc::new(Metrics::new()), oneshot::channel());
         let room = AnswerMemory::new(1 << 20, &metrics).room(None);
         let commands = TxnCommands::new(leader.clone(), Default::default(), 0, Default::default(), metrics);
