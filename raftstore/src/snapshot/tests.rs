@@ -116,7 +116,7 @@ fn no_name_comes_again_after_a_restart() {
     let (from, disk) = (Disk::default().store(), Disk::default());
     let first = send_whole(&from, &disk.store()).tables.name().to_owned();
     let restarted = disk.crash(0).store();
-    restarted.clear().unwrap();
+    restarted.clear(&[]).unwrap();
     assert_ne!(send_whole(&from, &restarted).tables.name(), first);
 }
 
