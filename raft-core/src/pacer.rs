@@ -70,6 +70,7 @@ struct TermState {
     /// The voters that have granted or rejected this node's request.
     responded: Vec<u64>,
     has_better_rival: bool,
+    has_yielded: bool,
     /// Ticks for which this node still leaves the election to another one.
     yield_ticks: usize,
     /// Of a leader: the index whose commit is being timed, and the tick at which that began.
@@ -156,8 +157,8 @@ impl Pacer {
                 if is_syncing_vote {
                     return Ok(());
                 }
-                if raft.role == Role::PreCandidate && is_outranked(raft, &message) {
-                    raft.role = Role::Follower;
+                if raft.leader_id == 0 && is_outranked(raft, &message) {
+                    self.yield_to_rival(raft);
                 }
                 raft.step(message)
             }
@@ -166,6 +167,16 @@ impl Pacer {
                 self.step_vote_response(raft, message)
             }
             _ => raft.step(message),
+        }
+    }
+
+    /// Leaves a better pre-candidate the time to request votes. Once in a term, because it may be unable to win.
+    fn yield_to_rival<S: Storage>(&mut self, raft: &mut Raft<S>) {
+        if raft.role == Role::PreCandidate {
+            raft.role = Role::Follower;
+        }
+        if !std::mem::replace(&mut self.state.has_yielded, true) {
+            self.state.yield_ticks = self.state.yield_ticks.max(self.latency.extension(raft.config.election_tick));
         }
     }
 

@@ -174,6 +174,17 @@ fn slow_disks_behind_slow_links_elect_a_stable_leader() {
 }
 
 #[test]
+fn split_votes_end_on_slow_links_when_every_vote_is_needed() {
+    const DELAY: usize = 30;
+    for seed in 0..30 {
+        let mut group = Group::new(7, seed, true);
+        group.members.iter_mut().for_each(|member| member.delay = DELAY);
+        (0..3).for_each(|member| group.connect(member, false));
+        assert!(group.elect() <= 6 * TIMEOUT + 10 * 2 * DELAY, "seed {seed}");
+    }
+}
+
+#[test]
 fn fixed_timeouts_elect_no_leader_on_slow_disks() {
     let mut group = Group::new(3, 0, false);
     group.members.iter_mut().for_each(|member| member.sync = 14);
