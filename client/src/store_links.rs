@@ -126,6 +126,12 @@ impl Links {
         self.by_store.read().unwrap_or_else(PoisonError::into_inner).get(&store).cloned()
     }
 
+    /// The stream to a store, if it needs no reconnection or health check.
+    pub(crate) fn ready_stream(&self, store: u64) -> Option<StoreStream> {
+        let links = self.by_store.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(&store).map(|link| &link.stream).filter(|stream| stream.is_healthy()).cloned()
+    }
+
     /// Opens a direct link, unless another call has opened one in the meantime.
     pub(crate) fn open(&self, store: u64, address: &str, has_failed: bool) -> Result<Link, Unreachable> {
         let invalid = |error| Unreachable::unsent(format!("address `{address}`: {error}"));

@@ -235,7 +235,13 @@ impl Cluster for Stores {
 
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
         let incoming = match call.into_outgoing() {
-            Outgoing::Batched(command) => Incoming::Batched(self.store(store).await?.stream.send(command).await?),
+            Outgoing::Batched(command) => {
+                let stream = match self.links.ready_stream(store) {
+                    Some(stream) => stream,
+                    None => Box::pin(self.store(store)).await?.stream,
+                };
+                Incoming::Batched(stream.send(command).await?)
+            }
             Outgoing::Swap(request) => Incoming::Swap(self.compare_and_swap(store, request).await?),
         };
         let other = "the response type does not match the request".to_owned();

@@ -4,12 +4,12 @@
 //! its deadline, and the error lists the time spent on each reason.
 
 use std::fmt::Write as _;
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
-
-use futures_util::future::{Either, select};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -109,11 +109,18 @@ const LONGEST_CALL: Duration = Duration::from_secs(600);
 const LAST_ATTEMPT: Duration = Duration::from_millis(250);
 
 /// The result of `work`, or `None` once `time` has passed.
-pub(crate) async fn before<F: Future>(cluster: &impl Cluster, time: Duration, work: Pin<&mut F>) -> Option<F::Output> {
-    match select(work, pin!(cluster.timer(time))).await {
-        Either::Left((result, _)) => Some(result),
-        Either::Right(_) => None,
-    }
+pub(crate) async fn before<F: Future>(
+    cluster: &impl Cluster,
+    time: Duration,
+    mut work: Pin<&mut F>,
+) -> Option<F::Output> {
+    let mut timer = pin!(cluster.timer(time));
+    // `select` would copy each response several times.
+    poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(Some(result)),
+        Poll::Pending => timer.as_mut().poll(context).map(|()| None),
+    })
+    .await
 }
 
 impl Budget {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coprocessor::Dag;
-use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
 use storage::ext::async_commit::Timestamps;
@@ -155,8 +154,10 @@ impl<S: AnyStorage> TxnCommands<S> {
     ///
     /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
     pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
-        let caught = panics::catch(C::NAME, self.answer(request, room));
-        Box::pin(caught.unwrap_or_else(panics::response))
+        // Pinned in place, because each combinator would copy the whole future.
+        Box::pin(async move {
+            panics::catch(C::NAME, pin!(self.answer(request, room))).await.unwrap_or_else(panics::response)
+        })
     }
 
     /// See [`context::check`].
@@ -175,7 +176,7 @@ impl<S: AnyStorage> TxnCommands<S> {
                     Some(answer) => answer,
                     None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
                     None if request.describe().keys.len() > INLINE_KEYS => {
-                        self.run_aside(ctx, request, room.clone()).await
+                        Box::pin(self.run_aside(ctx, request, room.clone())).await
                     }
                     None => self.run_here(ctx, request, room).await,
                 },
@@ -225,7 +226,7 @@ impl<S: AnyStorage> TxnCommands<S> {
             poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await
         };
         match ran {
-            Err(storage::Error::ManyRecords) => self.run_aside(ctx, request, room.clone()).await,
+            Err(storage::Error::ManyRecords) => Box::pin(self.run_aside(ctx, request, room.clone())).await,
             ran => self.store.respond(&ctx, ran),
         }
     }
@@ -239,8 +240,7 @@ impl<S: AnyStorage> TxnCommands<S> {
             }
             false => Err(deadline_exceeded()),
         };
-        // Boxed, so that this rare path does not enlarge the future of every command.
-        let ran = Box::pin(tokio::time::timeout(LONGEST_WALK, self.walks.run(client, running))).await;
+        let ran = tokio::time::timeout(LONGEST_WALK, self.walks.run(client, running)).await;
         ran.unwrap_or_else(too_late).unwrap_or_else(ResponseOf::<C>::failed)
     }
 
