@@ -426,3 +426,17 @@ fn a_replica_that_has_to_go_leaves_the_keys_of_the_other_half() {
     assert!(!cluster.store(left).parts.as_ref().unwrap().router.has_peer(moved.id));
     assert_eq!(quarantine::names(&cluster.store(left).engines.kv).unwrap(), ["aside-1"]);
 }
+
+#[test]
+fn a_replica_that_the_lost_members_had_removed_is_quarantined() {
+    for is_lost in [false, true] {
+        let (mut cluster, left, others) = cluster();
+        cluster.isolated.insert(left);
+        let member = *cluster.regions[0].peers.iter().find(|peer| peer.store_id == left).unwrap();
+        let without = must_change(&mut cluster, change(REMOVE, member));
+        tell(&cluster, without.clone(), if is_lost { &others } else { &[] });
+        cluster.tick(LONG);
+        assert!(!cluster.store(left).parts.as_ref().unwrap().router.has_peer(without.id));
+        assert_eq!(quarantine::names(&cluster.store(left).engines.kv).unwrap().len(), usize::from(is_lost));
+    }
+}

@@ -185,9 +185,15 @@ fn restoring_a_missing_snapshot_file_is_enough() {
 fn a_replica_that_was_reported_as_lost_is_not_restored() {
     use proto::raft_serverpb::{ExtraMessage, ExtraMessageType};
 
-    for (is_loss_accepted, expected) in [(false, PeerState::Normal), (true, PeerState::Applying)] {
+    let cases =
+        [(false, false, PeerState::Normal), (true, false, PeerState::Applying), (false, true, PeerState::Applying)];
+    for (is_loss_accepted, is_from_old_parent, expected) in cases {
         let (mut cluster, away, leader, meta) = started_without_meta_file();
-        let asked = region(&mut cluster);
+        let mut asked = region(&mut cluster);
+        if is_from_old_parent {
+            asked.id += 100;
+            asked.region_epoch.as_mut().unwrap().version -= 1;
+        }
         let r#type = ExtraMessageType::MsgReplicaRequest as i32;
         let query = RaftMessage {
             from_peer: asked.peers.iter().find(|peer| peer.store_id == leader).copied(),

@@ -96,7 +96,7 @@ pub(crate) fn on_region_known<E: Engine>(
     }
     let is_destroyed = !peer.must_stay_for_merge();
     if is_destroyed {
-        peer.keep_last_copies(&known.heirs, effects);
+        peer.keep_last_copies(known, effects);
     }
     is_destroyed
 }

@@ -14,8 +14,8 @@ use proto::{
 use storage::{Cf, Engine};
 
 use super::{
+    last_copies::is_majority_removed,
     repair::{log_error, unknown_peers},
-    salvage::is_majority_removed,
 };
 use crate::{
     config::Config,

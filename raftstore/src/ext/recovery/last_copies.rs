@@ -4,15 +4,25 @@
 //! replica here because the old one overlaps it. If that part loses its other replicas, only the old data is left.
 //!
 //! Only the scheduler knows all parts, so such a peer accepts its removal only from the scheduler.
+//!
+//! All its data is quarantined if the members that removed it have since lost their majority.
 
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
 use storage::Engine;
 
 use crate::{
+    env::KnownRegion,
     message::ApplyWork,
     peer::{Effects, Peer},
-    region::{common_range, peer_on_store},
+    region::{common_range, has_quorum_without, peer_on_store},
 };
+
+/// Whether the stores of a region's majority were removed, which needs an operator who accepts the loss.
+pub(super) fn is_majority_removed(own: &Region, known: &KnownRegion) -> bool {
+    let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
+    let newest = if conf_ver(&known.region) > conf_ver(own) { &known.region } else { own };
+    !has_quorum_without(newest, |peer| known.removed_stores.contains(&peer.store_id))
+}
 
 impl<E: Engine> Peer<E> {
     /// Whether the sender has a higher version of the region.
@@ -21,14 +31,17 @@ impl<E: Engine> Peer<E> {
         self.is_initialized() && version(message.region_epoch) > version(self.region.region_epoch)
     }
 
-    /// The peer is about to leave. `heirs` are the regions that have its keys now.
-    pub(crate) fn keep_last_copies(&self, heirs: &[Region], effects: &mut Effects<E>) {
+    /// The peer is about to leave.
+    pub(crate) fn keep_last_copies(&self, known: &KnownRegion, effects: &mut Effects<E>) {
         if !self.is_serving() || !self.is_initialized() || self.snapshots.restoring.is_some() {
             return;
         }
         let counts_on_us = |heir: &&Region| peer_on_store(heir, self.context.store_id).is_some();
-        let others = heirs.iter().filter(|heir| heir.id != self.region.id);
-        let ranges: Vec<_> = others.filter(counts_on_us).map(|heir| common_range(&self.region, heir)).collect();
+        let others = known.heirs.iter().filter(|heir| heir.id != self.region.id);
+        let ranges = match is_majority_removed(&self.region, known) {
+            true => vec![(self.region.start_key.clone(), self.region.end_key.clone())],
+            false => others.filter(counts_on_us).map(|heir| common_range(&self.region, heir)).collect(),
+        };
         if !ranges.is_empty() {
             effects.apply.push(ApplyWork::SetAside { region_id: self.region.id, ranges });
         }

@@ -9,7 +9,7 @@ use proto::eraftpb::{ConfChangeType, Entry};
 use storage::Engine;
 
 use crate::{
-    entry::{self, Body},
+    entry::{self, Body, Command},
     membership::changes_of,
     peer::Peer,
 };
@@ -17,8 +17,8 @@ use crate::{
 impl<E: Engine> Peer<E> {
     /// The entries that replace the log from this peer's uncommitted removal on; empty if nothing must be cancelled.
     ///
-    /// Writes stay. Later admin commands become empty too, because the removal has outdated their epoch on the `lost`
-    /// members, and other regions may have relied on that.
+    /// Later commands that depend on the members become empty too: they have failed on the `lost` members, and other
+    /// regions may have relied on that.
     pub(super) fn entries_without_removal(&self, lost: &[u64]) -> raft_core::Result<Vec<Entry>> {
         let (raft, own) = (&self.node.raft, self.peer.id);
         if self.region.peers.iter().any(|member| member.id != own && !lost.contains(&member.id)) {
@@ -26,7 +26,9 @@ impl<E: Engine> Peer<E> {
         }
         let mut rewritten = Vec::new();
         for entry in raft.log_entries(raft.committed() + 1, raft.last_index() + 1, u64::MAX)? {
-            if let Ok(Body::Admin(request, _)) = entry::decode(&entry).map(|command| command.body) {
+            if let Ok(Command { body: Body::Admin(request, _), rule, .. }) = entry::decode(&entry)
+                && rule.checks_conf_ver
+            {
                 let removes_self = changes_of(&request).unwrap_or_default().iter().any(|change| {
                     change.change_type() == ConfChangeType::RemoveNode && change.peer.is_some_and(|it| it.id == own)
                 });

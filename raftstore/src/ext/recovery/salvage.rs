@@ -32,7 +32,10 @@ use proto::{
 use slog::error;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::{clearance::is_removed, losses_known, new_log::put_empty_log, replica_query, unavailable};
+use super::{
+    clearance::is_removed, last_copies::is_majority_removed, losses_known, new_log::put_empty_log, replica_query,
+    unavailable,
+};
 use crate::{
     batch::Router,
     env::{Engines, KnownRegion},
@@ -89,12 +92,6 @@ enum Verdict {
     Yield,
     Wait,
     Continue,
-}
-
-/// Whether the stores of a region's majority were removed, which needs an operator who accepts the loss.
-pub(super) fn is_majority_removed(own: &Region, known: &KnownRegion) -> bool {
-    let newest = if epoch(&known.region).conf_ver > epoch(own).conf_ver { &known.region } else { own };
-    !has_quorum_without(newest, |peer| known.removed_stores.contains(&peer.store_id))
 }
 
 fn epoch(region: &Region) -> RegionEpoch {
@@ -191,6 +188,13 @@ pub(super) fn describe<E: Engine>(kv: &E, meta: &StoreMeta, theirs: &Region, rep
     if let Some(newer) = salvage.regions().find(|other| supersedes(other, theirs)) {
         (replica.region_epoch, replica.index, replica.wait_data) = (newer.region_epoch, u64::MAX, true);
         return Ok(());
+    }
+    // The asker may continue with the keys of an unrestored part, which must then never serve them.
+    for &id in meta.damaged().iter().filter(|id| !salvage.is_candidate(**id)) {
+        let unrestored = region_state(kv, id)?.filter(|record| record.state() == PeerState::Applying);
+        if unrestored.and_then(|record| record.region).is_some_and(|part| supersedes(&part, theirs)) {
+            abandon_restore(kv, id)?;
+        }
     }
     let is_same_version = replica.region_epoch.is_some_and(|own| own.version == epoch(theirs).version);
     match region_state(kv, theirs.id)?.map_or(PeerState::Tombstone, |record| record.state()) {
