@@ -168,3 +168,27 @@ fn a_store_that_awaits_its_repair_needs_no_restart() {
     let remedy = park.cluster.problems().remove(0).remedy;
     assert!(remedy.contains("Restart store 3."), "{remedy}");
 }
+
+#[test]
+fn a_store_that_must_restart_is_not_told_to_keep_running() {
+    let mut park = Park::new(2, 2, &[vec![1, 2]]).on();
+    let stats = StoreStats { store_id: 2, damaged_regions_id: vec![1], ..Default::default() };
+    park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+    let problems = park.cluster.problems();
+    let remedy = &problems.iter().find(|it| it.kind == Kind::ReplicaCorrupted).unwrap().remedy;
+    assert!(remedy.contains("restart") && !remedy.contains("Keep it running"), "{remedy}");
+}
+
+#[test]
+fn a_survivor_is_recovering_whether_or_not_it_led() {
+    for lost in [[1, 2], [2, 3], [1, 3]] {
+        let mut world = Faulty::new(3, 1, false, &[]);
+        world.run(1);
+        world.park.alive.retain(|id| !lost.contains(id));
+        world.run(60);
+        for id in lost {
+            world.park.cluster.declare_store_lost(id, world.park.now_ms).unwrap();
+        }
+        assert!(world.problem(Kind::RegionRecovering).is_some(), "{:?}", world.park.cluster.problems());
+    }
+}

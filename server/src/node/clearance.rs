@@ -88,6 +88,12 @@ impl Gate<'_> {
                 tokio::time::sleep(POLL).await;
             }
         }
+        if !clearance.pending().is_empty() {
+            error!(
+                self.log,
+                "repairing the store without a quorum, because its data directory has the file ACCEPT_LOSS"
+            );
+        }
         self.readiness.set_not_ready("starting: repairing the data directory");
         Ok(())
     }

@@ -11,9 +11,9 @@ use crate::state::{Cluster, RegionInfo, StoreInfo};
 /// The remedy for a region whose intact replicas form no quorum.
 pub(crate) const NO_INTACT_QUORUM: &str = "Keep the corrupted stores, which may have the only copies. Restore the \
     files that their logs name, and restart them. If the files are gone or the stores have already discarded them, \
-    copy each data directory, create the file ACCEPT_LOSS in it, and restart the store: while all stores run, a \
-    region then continues from its newest readable replica within a few minutes, and may lose recent writes. If no \
-    replica is readable, restore a backup.";
+    copy the data directory of every such store, create the file ACCEPT_LOSS in it, and restart the store once. Then \
+    keep all stores running: this problem remains for a few minutes, until each region continues from its newest \
+    readable replica, which may lack recent writes. If no replica is readable, restore a backup.";
 
 impl<E: Engine> Cluster<E> {
     /// Whether a region has corrupted replicas, and the others on the remaining stores form no quorum.

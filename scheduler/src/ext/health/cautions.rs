@@ -8,6 +8,7 @@ use storage::Engine;
 
 use super::stores::SAMPLED_REGIONS;
 use super::{HealthProblem, Kind, Subject};
+use crate::ext::corruption::advice::NO_INTACT_QUORUM;
 use crate::state::{Cluster, RegionInfo, records};
 
 impl<E: Engine> Cluster<E> {
@@ -23,6 +24,8 @@ impl<E: Engine> Cluster<E> {
         let lacks_member = !absent.is_empty() || problems.iter().any(|it| it.kind == Kind::StoreDisconnected);
         for problem in problems {
             match (problem.kind, &problem.subject) {
+                // Only a restart ends that outage.
+                (Kind::ReplicaCorrupted, _) if problem.remedy == NO_INTACT_QUORUM => {}
                 (Kind::SlowDisk | Kind::StoreStalled | Kind::ReplicaCorrupted, &Subject::Store(id)) => {
                     if let Some(region_id) = self.region_relying_on(id) {
                         problem.remedy +=

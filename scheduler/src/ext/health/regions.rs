@@ -54,7 +54,10 @@ impl<E: Engine> Cluster<E> {
         if self.lacks_intact_quorum(region) {
             Some(Diagnosis::Corrupted)
         } else if view.is_majority_removed(region) {
-            Some(if region.leader.is_some_and(|leader| self.is_reporting(leader.store_id)) {
+            // A survivor that led before the loss stays in the record after it has stepped down.
+            let has_leader = region.leader.is_some_and(|leader| self.is_reporting(leader.store_id))
+                && observed != Some(Diagnosis::Observed(Symptom::NoLeader));
+            Some(if has_leader {
                 observed.unwrap_or_else(|| self.diagnose_repair(view, region))
             } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Tombstone) {
                 Diagnosis::Lost
