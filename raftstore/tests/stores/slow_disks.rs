@@ -229,6 +229,16 @@ fn slow_survivors_elect_a_leader_that_stays_and_serves() {
 #[test]
 fn a_disk_that_counts_as_hung_but_works_takes_part_in_a_quorum_that_needs_it() {
     check_failover(7 * SECOND, 1, 20, false);
+
+    // Under load, its queue exceeds the limit at which a dispensable replica pauses.
+    let (mut cluster, leader, [hung, down]) = cluster();
+    cluster.isolated.insert(down);
+    cluster.tick(10 * SECOND);
+    run(&mut cluster, &[hung], 7 * SECOND, 14, |cluster, tick| {
+        assert_eq!(status(cluster, leader).role, raft_core::Role::Leader, "tick {tick}");
+        let _response = cluster.write(cluster.header(leader), vec![put("k", "v")]);
+    });
+    assert_eq!(condition(&cluster, hung), DiskCondition::Hung);
 }
 
 #[test]
