@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -48,6 +49,10 @@ pub struct Stores {
     commits: watch::Sender<()>,
     began: Instant,
 }
+
+// Part of the released API. The compiler does not infer them because of `reloading`, which guards no data.
+impl UnwindSafe for Stores {}
+impl RefUnwindSafe for Stores {}
 
 impl Stores {
     pub(crate) fn new(scheduler: SchedulerClient, security: Security) -> Self {
