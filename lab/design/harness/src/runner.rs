@@ -1,28 +1,33 @@
-//! Runs one graded test over its seeds, and reports the first failure with its trace and the command that replays it.
+//! Runs one graded test over its seeds or cases, and reports each distinct cause of its failure.
 //!
-//! A run keeps only a digest of its trace. A failed run is repeated to record the events.
+//! A failed run does not end the test, because a later one may show a worse cause. For the grader, a failed test prints
+//! a summary as its last line, after anything that a student's code can print. `docs/lab/design/scoring.md` says what
+//! the causes cost.
 
-use std::fmt::Write as _;
+use std::cell::OnceCell;
 use std::process::ExitCode;
 
-use sim_kit::external::Externals;
-use sim_kit::page;
+use serde_json::json;
 use sim_kit::panics::capture;
-use sim_kit::shrink::reduce;
-use sim_kit::trace::{DEFAULT_CAPACITY, default_folder};
-use sim_kit::verdict::Failure;
 
 use crate::broken::{Broken, Checked};
+use crate::causes::{Cause, Causes, Effect};
 use crate::efficiency::{self, Figure};
-use crate::settings::{Seeds, Settings, given_argument};
-use crate::supervisor::{SUPERVISOR, Supervisor};
+use crate::run::{Performed, Run};
+use crate::settings::{Seeds, Settings, Summary};
+use crate::specification::{Class, Specification};
 use crate::world::World;
 
 /// Case `c` of [`Test::each_case`] with seed `s` is reported as the seed `s * CASES + c`.
 const CASES: u64 = 100_000;
 
-/// The most runs that shrinking takes.
-const SHRINK_LIMIT: usize = 500;
+/// A test ends when its failed runs have taken this many steps. Each counts for `STEPS_OF_A_START` more.
+const STEPS_OF_FAILURES: u64 = 400_000;
+const STEPS_OF_A_START: u64 = 500;
+const MOST_CRASHES: u64 = 10;
+
+/// The bytes that the reports in a summary share. The grader keeps the last 64 KiB of a test's output.
+const REPORT_BYTES: usize = 24_000;
 
 /// A graded test.
 pub struct Test {
@@ -32,157 +37,163 @@ pub struct Test {
     pub invariants: &'static str,
 }
 
-/// One run: the seed of its world, the seed in its report, and what it does.
-pub(crate) struct Run<'a, E, T> {
-    pub world_seed: u64,
-    pub reported_seed: u64,
-    pub scenario: &'a dyn Fn(&mut World<E>) -> Checked<T>,
-}
-
-impl<E, T> Run<'_, E, T> {
-    fn perform(&self, trace_capacity: usize, only: Option<&Externals>) -> (World<E>, Checked<T>) {
-        let mut world = World::new(self.world_seed, trace_capacity, only);
-        let supervisor = SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run(false));
-        let outcome = capture(|| (self.scenario)(&mut world));
-        let outcome = outcome.unwrap_or_else(|message| Err(Broken::contract("PANIC", message)));
-        (world, supervisor.map_or(Ok(()), |it| it.end_run(outcome.as_ref().err().cloned())).and(outcome))
-    }
+/// A test whose failures are scored by their harm.
+pub struct Graded<'a> {
+    test: Test,
+    specification: &'a Specification,
+    basic_run: Box<dyn Fn(u64) -> Checked + 'a>,
+    basic_outcome: OnceCell<Checked>,
 }
 
 impl Test {
-    /// Runs `scenario` once for each seed.
+    /// Gives the test its project's rules, and the **basic run** of its milestone.
+    ///
+    /// That scenario uses the milestone's feature in the simplest way, and judges only what a user would see. It runs
+    /// only if the test fails, and tells a milestone with a mistake from one that is missing. Recorded breaches do not
+    /// count in it.
+    pub fn graded<'a, E>(
+        &self,
+        specification: &'a Specification,
+        basic_run: impl Fn(&mut World<E>) -> Checked + 'a,
+    ) -> Graded<'a> {
+        let basic_run = Box::new(move |seed| {
+            let run = Run { world_seed: seed, reported_seed: seed, scenario: &basic_run };
+            run.perform(0, None, None).outcome.map_err(|breach| breach.broken)
+        });
+        Graded { test: Self { ..*self }, specification, basic_run, basic_outcome: OnceCell::new() }
+    }
+
+    /// [`Graded::each_seed`] for a test that earns all of its points or none.
     pub fn each_seed<E>(&self, scenario: impl Fn(&mut World<E>) -> Checked) -> ExitCode {
-        self.conclude(|settings| {
-            let seeds = match &settings.seeds {
-                Seeds::One(seed) => *seed..=*seed,
-                Seeds::Range(seeds) => seeds.start..=seeds.end - 1,
-            };
-            seeds.clone().try_for_each(|seed| {
-                let run = Run { world_seed: seed, reported_seed: seed, scenario: &scenario };
-                self.check(&run, settings, seed == *seeds.start())
-            })
-        })
+        self.without_rules().each_seed(scenario)
+    }
+
+    /// [`Graded::each_case`] for such a test.
+    pub fn each_case<E>(&self, scenario: impl Fn(&mut World<E>, u64) -> Checked<bool>) -> ExitCode {
+        self.without_rules().each_case(scenario)
+    }
+
+    /// [`Graded::efficiency`] for such a test.
+    pub fn efficiency<E>(&self, scenario: impl Fn(&mut World<E>) -> Checked<Vec<Figure>>) -> ExitCode {
+        self.without_rules().efficiency(scenario)
+    }
+
+    fn without_rules(&self) -> Graded<'static> {
+        const NONE: &Specification = &Specification::new(&[], &[]);
+        self.graded(NONE, |_: &mut World<()>| Err(Broken::contract("TEST", "this test has no basic run")))
+    }
+}
+
+/// The steps that a test has spent on all its runs, and on the failed ones.
+#[derive(Default)]
+struct Spent {
+    all: u64,
+    failed: u64,
+}
+
+impl Graded<'_> {
+    /// Runs `scenario` once for each seed, until one breaks a rule of safety.
+    pub fn each_seed<E>(&self, scenario: impl Fn(&mut World<E>) -> Checked) -> ExitCode {
+        self.conclude(|causes| self.examine_seeds(causes, &scenario))
+    }
+
+    pub(crate) fn examine_seeds<E>(&self, causes: &mut Causes, scenario: &dyn Fn(&mut World<E>) -> Checked) {
+        let seeds = match &causes.settings.seeds {
+            Seeds::One(seed) => *seed..=*seed,
+            Seeds::Range(seeds) => seeds.start..=seeds.end - 1,
+        };
+        let mut spent = Spent::default();
+        for seed in seeds.clone() {
+            let run = causes.examine(&Run { world_seed: seed, reported_seed: seed, scenario }, seed == *seeds.start());
+            let is_unsafe = causes.found.first().is_some_and(|cause| cause.rule.class == Class::Safety);
+            if is_unsafe || !self.continues(&run, &mut spent, causes.settings) {
+                break;
+            }
+        }
     }
 
     /// Runs `scenario` for the cases 0, 1, 2 and so on of the first seed, until it returns `false` because the case does
     /// not exist. For example, case `n` crashes a node at its `n`th write.
     pub fn each_case<E>(&self, scenario: impl Fn(&mut World<E>, u64) -> Checked<bool>) -> ExitCode {
-        self.conclude(|settings| {
-            let (seed, cases) = match &settings.seeds {
+        self.conclude(|causes| {
+            let (seed, cases) = match &causes.settings.seeds {
                 Seeds::One(seed) => (seed / CASES, seed % CASES..seed % CASES + 1),
                 Seeds::Range(seeds) => (seeds.start % (u64::MAX / CASES), 0..CASES),
             };
+            let mut spent = Spent::default();
             for case in cases.clone() {
                 let scenario = &|world: &mut World<E>| scenario(world, case);
                 let run = Run { world_seed: seed, reported_seed: seed * CASES + case, scenario };
-                if !self.check(&run, settings, case == cases.start)? {
+                let run = causes.examine(&run, case == cases.start);
+                if matches!(run.outcome, Ok(false)) || !self.continues(&run, &mut spent, causes.settings) {
                     break;
                 }
             }
-            Ok(())
         })
     }
 
     /// Runs `scenario` with seed 0, whatever `SEEDS` says, and prints its figures beside the reference solution's.
     pub fn efficiency<E>(&self, scenario: impl Fn(&mut World<E>) -> Checked<Vec<Figure>>) -> ExitCode {
-        self.conclude(|settings| {
-            let figures = self.check(&Run { world_seed: 0, reported_seed: 0, scenario: &scenario }, settings, true)?;
+        self.conclude(|causes| {
+            let run = causes.examine(&Run { world_seed: 0, reported_seed: 0, scenario: &scenario }, true);
+            let Ok(figures) = run.outcome else { return };
+            if let Err(report) = efficiency::check(&figures) {
+                let rule = self.specification.rule_of(&Broken::resource("EFFICIENCY", ""));
+                causes.add(Cause { rule, effect: Effect::Forfeited, report });
+            }
+            // No code of the student's may print after the figures.
+            if !causes.found.is_empty() && causes.settings.summary != Summary::None {
+                self.basic_outcome();
+            }
             print!("{}", efficiency::table(&figures));
-            efficiency::check(&figures)
         })
     }
 
-    fn conclude(&self, test: impl FnOnce(&Settings) -> Result<(), String>) -> ExitCode {
-        match Settings::from_environment().and_then(|settings| test(&settings)) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(report) => {
-                println!("{report}");
-                ExitCode::FAILURE
+    /// Whether the test goes on after this run.
+    fn continues<E, T>(&self, run: &Performed<E, T>, spent: &mut Spent, settings: &Settings) -> bool {
+        let steps = run.world.steps() + STEPS_OF_A_START;
+        spent.all += steps;
+        if let Err(ending) = &run.outcome {
+            spent.failed += match ending.broken.id {
+                "P-HANG" | "P-STATE" | "P-TRAFFIC" => STEPS_OF_FAILURES,
+                _ if matches!(settings.seeds, Seeds::One(_)) || self.basic_outcome().is_err() => STEPS_OF_FAILURES,
+                "REPLAY" => STEPS_OF_FAILURES / MOST_CRASHES,
+                _ if ending.broken.is_crash() => STEPS_OF_FAILURES / MOST_CRASHES,
+                _ => steps,
+            };
+        }
+        spent.failed < STEPS_OF_FAILURES && settings.most_steps.is_none_or(|most| spent.all < most)
+    }
+
+    /// The seeds are fixed, so that a student and the grader agree on whether a milestone works.
+    fn basic_outcome(&self) -> &Checked {
+        self.basic_outcome.get_or_init(|| (self.basic_run)(0).or_else(|_| (self.basic_run)(1)))
+    }
+
+    fn conclude(&self, test: impl FnOnce(&mut Causes)) -> ExitCode {
+        let Ok(settings) = &Settings::from_environment().inspect_err(|error| println!("{error}")) else {
+            return ExitCode::FAILURE;
+        };
+        let mut causes = Causes { test: &self.test, specification: self.specification, settings, found: Vec::new() };
+        // A student's destructor can panic outside a run, and the summary must still be the last line.
+        let basic = capture(|| {
+            if settings.summary != Summary::OfBasicRun {
+                test(&mut causes);
+                causes.found.first()?;
             }
-        }
-    }
-
-    /// Performs a run; with `twice`, checks that it is deterministic. The error is the report for the student.
-    pub(crate) fn check<E, T>(&self, run: &Run<E, T>, settings: &Settings, twice: bool) -> Result<T, String> {
-        let only = settings.only.as_ref();
-        let (world, outcome) = run.perform(0, only);
-        if twice || outcome.is_err() {
-            audit().map_err(|broken| self.report(run, &world, broken, only))?;
-        }
-        let broken = match outcome {
-            Ok(value) if !twice => return Ok(value),
-            Ok(value) => match run.perform(0, only) {
-                (again, Ok(_)) if again.trace.digest() == world.trace.digest() => return Ok(value),
-                (_, second) => return Err(self.report(run, &world, nondeterministic(second.err()), only)),
-            },
-            Err(broken) => broken,
-        };
-        if !settings.shrink {
-            return Err(self.replay_and_report(run, &world, broken, only));
-        }
-        let (events, id) = (world.externals(), broken.id);
-        let before = events.0.len();
-        let reduced = reduce(events, (world, broken), SHRINK_LIMIT, |only| {
-            let (world, outcome) = run.perform(0, Some(&only));
-            let broken = outcome.err().filter(|broken| broken.id == id)?;
-            Some((world.externals(), (world, broken)))
+            Some(if settings.summary == Summary::None { Ok(()) } else { self.basic_outcome().clone() })
         });
-        let (world, broken) = reduced.failure;
-        let report = self.replay_and_report(run, &world, broken, Some(&reduced.needed));
-        Err(format!("{report}\nthe failure needs {} of {before} faults and operations", reduced.needed.0.len()))
-    }
-
-    fn replay_and_report<E, T>(
-        &self,
-        run: &Run<E, T>,
-        first: &World<E>,
-        broken: Broken,
-        only: Option<&Externals>,
-    ) -> String {
-        let (traced, _) = run.perform(DEFAULT_CAPACITY, only);
-        let is_same = traced.trace.digest() == first.trace.digest();
-        self.report(run, &traced, if is_same { broken } else { nondeterministic(Some(broken)) }, only)
-    }
-
-    fn report<E, T>(&self, run: &Run<E, T>, world: &World<E>, broken: Broken, only: Option<&Externals>) -> String {
-        let Broken { kind, id, details } = broken;
-        let (name, seed) = (self.name, run.reported_seed);
-        let given = SUPERVISOR.get().map_or_else(given_argument, Supervisor::make_arguments);
-        let definition = page::look_up(self.invariants, id);
-        let details = definition.map_or_else(String::new, |text| format!("must hold: {text}\n")) + &details;
-        let selection = only.map_or_else(String::new, |only| format!(" ONLY={only}"));
-        let mut failure = Failure {
-            kind,
-            id,
-            name: name.to_owned(),
-            seed,
-            step: world.steps(),
-            details: details.into(),
-            trace: None,
-            replay: format!("make replay-test TEST={name} SEED={seed}{given}{selection}").into(),
+        let panicked = |message| Some(Err(Broken::contract("PANIC", message)));
+        let Some(basic) = basic.inspect_err(|message| println!("{message}")).unwrap_or_else(panicked) else {
+            return ExitCode::SUCCESS;
         };
-        let has_events = world.trace.events().next().is_some();
-        let written = has_events.then(|| world.trace.write(&default_folder(), &failure)).transpose();
-        failure.trace = written.as_ref().ok().cloned().flatten();
-        let mut report = failure.to_string();
-        if only.is_none() && !matches!(id, "REPLAY" | "P-STATE") && !world.externals().0.is_empty() {
-            let _ = write!(report, "\n  shrink  make shrink TEST={name} SEED={seed}{given}");
+        // The most harmful cause comes last, where a terminal shows it.
+        causes.found.iter().rev().for_each(|cause| println!("{}", cause.report));
+        if settings.summary != Summary::None {
+            let basic_failure = basic.err().map(|broken| format!("{}: {:.1500}", broken.id, broken.facts()));
+            let found = Vec::from_iter(causes.found.iter().map(|it| it.to_json(REPORT_BYTES / causes.found.len())));
+            println!("\nsummary {}", json!({ "basic_failure": basic_failure, "causes": found }));
         }
-        if let Err(error) = written {
-            let _ = write!(report, "\n  the trace could not be written: {error}");
-        }
-        report
+        ExitCode::FAILURE
     }
-}
-
-fn audit() -> Checked {
-    SUPERVISOR.get().map_or(Ok(()), Supervisor::audit)
-}
-
-/// Explains why the last run differed from the one before it. One of them may have failed.
-fn nondeterministic(failure: Option<Broken>) -> Broken {
-    let details = "two runs of this seed differed. Keep no state in global variables, take time and randomness only from \
-                   the interface, and iterate over no unordered map or set (in Rust, replace HashMap with BTreeMap)";
-    let failure = failure.map_or_else(String::new, |it| format!("\none run failed with {}: {}", it.id, it.details));
-    audit().err().unwrap_or_else(|| Broken::contract("REPLAY", format!("{details}{failure}")))
 }

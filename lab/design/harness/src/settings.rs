@@ -8,11 +8,22 @@ use sim_kit::external::Externals;
 /// The seeds that a test runs unless `SEEDS` names others.
 const DEFAULT_SEEDS: Range<u64> = 0..50;
 
+const NO_NUMBER: &str = "TINYKV_STEPS is not a number; unset it";
+
 pub enum Seeds {
     /// `SEEDS=7`, which replays one run.
     One(u64),
     /// `SEEDS=0..50`.
     Range(Range<u64>),
+}
+
+/// `TINYKV_SUMMARY`: what the grader wants to read.
+#[derive(PartialEq)]
+pub enum Summary {
+    None,
+    OfFailure,
+    /// `basic`: the test performs only its basic run, and never passes.
+    OfBasicRun,
 }
 
 pub struct Settings {
@@ -21,6 +32,9 @@ pub struct Settings {
     pub only: Option<Externals>,
     /// `SHRINK=1`.
     pub shrink: bool,
+    pub summary: Summary,
+    /// `TINYKV_STEPS`: no run starts after this many steps. `make check-design` samples tests with it.
+    pub most_steps: Option<u64>,
 }
 
 impl Settings {
@@ -30,6 +44,12 @@ impl Settings {
             seeds: variable("SEEDS").map_or(Ok(Seeds::Range(DEFAULT_SEEDS)), |text| parse_seeds(&text))?,
             only: variable("ONLY").map(|text| text.parse()).transpose()?,
             shrink: variable("SHRINK").is_some_and(|value| value != "0"),
+            summary: match variable("TINYKV_SUMMARY").as_deref() {
+                None => Summary::None,
+                Some("basic") => Summary::OfBasicRun,
+                Some(_) => Summary::OfFailure,
+            },
+            most_steps: variable("TINYKV_STEPS").map(|text| text.parse().or(Err(NO_NUMBER))).transpose()?,
         })
     }
 }

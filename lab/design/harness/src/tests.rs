@@ -5,10 +5,26 @@ use std::cell::Cell;
 use sim_kit::external::External;
 use sim_kit::faults::{Fault, Victim};
 
+use crate::causes::{Cause, Causes, Effect};
 use crate::efficiency::{self, Figure};
-use crate::runner::Run;
-use crate::settings::{Seeds, Settings};
-use crate::{Broken, Checked, SECOND, Step, Test, World};
+use crate::settings::{Seeds, Settings, Summary};
+use crate::{Broken, Checked, SECOND, Specification, Step, Test, World};
+
+const PAGE: &str = "\
+See [toy-2, toy-1]. A node **must** [vote](a.md) once [toy-1,\nsafety]. It must lead [toy-2, liveness].
+
+That is all. It must restart its timer when it:
+
+- starts [toy-9, liveness], or
+  votes [toy-3, conformance];
+
+| Input | Limit |
+|---|---|
+| keys | in `[a, z)` [toy-4, conformance] |";
+
+const RULES: Specification = Specification::new(&[PAGE], &[("L-LEADER", "toy-2")]);
+
+type Scenario<'a> = &'a dyn Fn(&mut World<()>) -> Checked;
 
 fn steps(world: &mut World<&'static str>) -> Vec<Step<&'static str>> {
     let deadline = world.now() + SECOND;
@@ -22,10 +38,78 @@ fn two_nodes() -> World<&'static str> {
     world
 }
 
-fn report(name: &'static str, shrink: bool, scenario: &dyn Fn(&mut World<()>) -> Checked) -> String {
-    let test = Test { name, invariants: "| D-ODD | no odd operation occurs |" };
-    let settings = Settings { seeds: Seeds::One(7), only: None, shrink };
-    test.check(&Run { world_seed: 7, reported_seed: 7, scenario }, &settings, true).unwrap_err()
+fn causes(name: &'static str, seeds: Seeds, shrink: bool, basic_run: Scenario, scenario: Scenario) -> Vec<Cause> {
+    let test = &Test { name, invariants: "| D-ODD | no odd operation occurs |" };
+    let settings = &Settings { seeds, only: None, shrink, summary: Summary::None, most_steps: None };
+    let mut causes = Causes { test, specification: &RULES, settings, found: Vec::new() };
+    test.graded(&RULES, basic_run).examine_seeds(&mut causes, scenario);
+    causes.found
+}
+
+fn report(name: &'static str, shrink: bool, scenario: Scenario) -> String {
+    causes(name, Seeds::One(7), shrink, &|_| Ok(()), scenario).remove(0).report
+}
+
+fn breach(rule: &str) -> Broken {
+    Broken::contract("D-TOY", "").rule(rule)
+}
+
+#[test]
+fn a_rule_has_the_class_and_the_sentence_of_its_page() {
+    let rule = |broken| {
+        let rule = RULES.rule_of(&broken);
+        format!("{} {}: {}", rule.id, rule.class.name(), rule.sentence.unwrap_or_default())
+    };
+    assert_eq!(rule(breach("toy-1")), "toy-1 safety: A node must vote once");
+    assert_eq!(rule(Broken::stuck("L-LEADER", "")), "toy-2 liveness: It must lead");
+    assert_eq!(rule(breach("toy-3")), "toy-3 conformance: It must restart its timer when it: starts, or votes");
+    assert_eq!(rule(breach("toy-4")), "toy-4 conformance: Input: keys; Limit: in `[a, z)`");
+    assert_eq!(rule(Broken::contract("PANIC", breach("toy-4").details)), "PANIC liveness: ");
+}
+
+#[test]
+fn lesser_breaches_hide_no_worse_one_unless_the_milestone_is_missing() {
+    let scenario: Scenario = &|world| {
+        world.record(breach("toy-3"));
+        if world.seed() == 5 {
+            world.record(breach("toy-1"));
+            return Err(breach("toy-9"));
+        }
+        Err(breach("toy-2"))
+    };
+    let found = |basic_run| {
+        let causes = causes("lesser", Seeds::Range(0..9), false, basic_run, scenario);
+        Vec::from_iter(causes.into_iter().map(|cause| (cause.rule.id, cause.effect)))
+    };
+    let all = [("toy-1", Effect::Ended), ("toy-2", Effect::Ended), ("toy-3", Effect::Continued)];
+    let all = all.map(|(rule, effect)| (rule.to_owned(), effect));
+    assert_eq!(found(&|_| Ok(())), all);
+    assert_eq!(found(scenario), all[1..]);
+}
+
+#[test]
+fn an_exchange_is_stopped_and_shown_only_if_it_makes_no_progress() {
+    let exchange = |period: u64| {
+        causes("exchange", Seeds::One(7), false, &|_| Ok(()), &|world| {
+            world.stop_loops();
+            for turn in 0..1000 {
+                world.send(1 + turn % 2, 2 - turn % 2, 0, vec![("index", (1 + turn % period).into())], ());
+                if world.next(world.now() + SECOND)?.is_none() {
+                    return Ok(());
+                }
+            }
+            assert_eq!(period, 1000, "the loop was not stopped");
+            Ok(())
+        })
+    };
+    assert!(exchange(1000).is_empty());
+    assert_eq!(exchange(6)[0].rule.id, "LOOP");
+    let report = &exchange(2)[0].report;
+    assert!(report.contains("node 2 has sent node 1 this 30 times"), "{report}");
+    assert!(
+        report.contains("the last inputs of node 2:\n    step 63: from node 1: index 1 (the last of 32)"),
+        "{report}"
+    );
 }
 
 #[test]

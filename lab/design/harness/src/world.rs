@@ -16,7 +16,9 @@ use sim_kit::network::{Fate, LinkQuality, Network, NodeId};
 use sim_kit::rng::SeededRng;
 use sim_kit::trace::{EventId, Field, Trace};
 
-use crate::broken::{Broken, Checked};
+use crate::broken::{Breach, Broken, Checked};
+use crate::exchange::Chain;
+use crate::inputs;
 
 /// Virtual time is counted in microseconds.
 pub const MILLISECOND: u64 = 1_000;
@@ -29,6 +31,10 @@ pub const FIRST_CLIENT: NodeId = 1_000_000;
 /// A run that takes more steps, or has more events waiting, is sending messages in a loop.
 const STEP_LIMIT: u64 = 2_000_000;
 const QUEUE_LIMIT: usize = 100_000;
+
+/// How often a message may cause itself again. Once a run has had one loop, further ones are stopped sooner.
+const REPETITIONS: u32 = 30;
+const REPETITIONS_AFTER_A_LOOP: u32 = 2;
 
 /// The details of an event in the trace.
 pub type Fields = Vec<(&'static str, Field)>;
@@ -62,7 +68,7 @@ pub struct World<E> {
     pub leader: Option<NodeId>,
     seed: u64,
     clock: VirtualClock,
-    queue: EventQueue<(EventId, Scheduled<E>)>,
+    queue: EventQueue<(EventId, Chain, Scheduled<E>)>,
     gate: Gate,
     step: u64,
     cause: EventId,
@@ -73,6 +79,14 @@ pub struct World<E> {
     /// Crashes and restarts that the test has not been told of, oldest first.
     unreported: Vec<Step<E>>,
     faults_planned: u64,
+    /// The first of each kind of breach that the run has continued past.
+    pub(crate) breaches: Vec<Breach>,
+    /// A replay ends at a breach like this one.
+    pub(crate) until: Option<Broken>,
+    /// The node of the current step.
+    active: NodeId,
+    chain: Chain,
+    most_repetitions: Option<u32>,
 }
 
 impl<E> World<E> {
@@ -94,7 +108,36 @@ impl<E> World<E> {
             sync_times: BTreeMap::new(),
             unreported: Vec::new(),
             faults_planned: 0,
+            breaches: Vec::new(),
+            until: None,
+            active: 0,
+            chain: Chain::default(),
+            most_repetitions: None,
         }
+    }
+
+    /// Gives a new world another seed.
+    pub fn reseed(&mut self, seed: u64) {
+        let old = std::mem::replace(self, Self::new(seed, 0, None));
+        (self.trace, self.until) = (old.trace, old.until);
+    }
+
+    /// Records a breach after which the run can continue. The test fails, and the rule is charged once.
+    pub fn record(&mut self, broken: Broken) {
+        if !self.breaches.iter().any(|known| known.broken.is_like(&broken)) {
+            self.breaches.push(self.locate(broken));
+        }
+    }
+
+    pub(crate) fn locate(&self, broken: Broken) -> Breach {
+        let inputs = inputs::describe(&self.trace, broken.named_node().unwrap_or(self.active));
+        Breach { broken, step: self.step, digest: self.trace.digest(), inputs }
+    }
+
+    /// From now on, drops a message that keeps causing itself, and records the breach `LOOP`. Messages are compared by
+    /// their fields in the trace, so those must show any progress.
+    pub fn stop_loops(&mut self) {
+        self.most_repetitions = Some(REPETITIONS);
     }
 
     /// The random stream called `name`. Each call starts it anew, so keep the result.
@@ -156,6 +199,10 @@ impl<E> World<E> {
     /// Records an event, and makes it the cause of what the current step records and schedules afterwards.
     pub fn begin(&mut self, kind: &'static str, node: NodeId, region: u64, fields: Fields) {
         self.cause = self.note(kind, node, region, fields);
+        self.active = node;
+        if matches!(kind, "tick" | "request" | "fault" | "heal") {
+            self.chain = Chain::default();
+        }
     }
 
     /// Schedules an event.
@@ -174,6 +221,10 @@ impl<E> World<E> {
         E: Clone,
     {
         fields.push(("to", to.into()));
+        let chain = self.most_repetitions.map_or(self.chain, |_| self.chain.followed_by((from, region, &fields)));
+        if self.most_repetitions.is_some_and(|most| chain.repetitions >= most) {
+            return self.stop_loop(from, to, region, fields);
+        }
         let arrivals = match self.network.send(self.now(), from, to) {
             Fate::Arrives(arrivals) => arrivals,
             Fate::Dropped(reason) => {
@@ -183,8 +234,20 @@ impl<E> World<E> {
         };
         let sent = self.note("send", from, region, fields);
         for at in arrivals {
-            self.queue.push(at, (sent, Scheduled::Message { from, to, region, event: event.clone() }));
+            self.queue.push(at, (sent, chain, Scheduled::Message { from, to, region, event: event.clone() }));
         }
+    }
+
+    fn stop_loop(&mut self, from: NodeId, to: NodeId, region: u64, mut fields: Fields) {
+        let (sender, receiver, message) = (inputs::name(from), inputs::name(to), inputs::fields(&fields));
+        let details = format!(
+            "an exchange repeats without progress: {sender} has sent {receiver} this {REPETITIONS} times, each time in \
+             reaction to what the last copy caused:\n  {message:.400}\nthe test dropped the next copy, and continued"
+        );
+        fields.push(("lost", "loop".into()));
+        self.note("send", from, region, fields);
+        self.record(Broken::resource("LOOP", details).at_node(from));
+        self.most_repetitions = Some(REPETITIONS_AFTER_A_LOOP);
     }
 
     /// Schedules faults of these kinds, drawn from the seed, for the next `duration`. Call [`World::heal`] afterwards.
@@ -262,21 +325,27 @@ impl<E> World<E> {
 
     /// The next step up to `deadline`. Without one, the clock moves to `deadline`.
     pub fn next(&mut self, deadline: VirtualTime) -> Checked<Option<Step<E>>> {
+        if let Some(last) =
+            self.until.as_ref().and_then(|until| self.breaches.iter().find(|it| it.broken.is_like(until)))
+        {
+            return Err(last.broken.clone());
+        }
         loop {
-            if !self.unreported.is_empty() {
+            if let Some(&(Step::Crash(node) | Step::Restart(node))) = self.unreported.first() {
+                self.active = node;
                 return Ok(Some(self.unreported.remove(0)));
             }
             let is_due = self.queue.next_time().is_some_and(|at| at <= deadline);
-            let Some((at, (cause, scheduled))) = is_due.then(|| self.queue.pop()).flatten() else {
+            let Some((at, (cause, chain, scheduled))) = is_due.then(|| self.queue.pop()).flatten() else {
                 self.clock.advance_to(deadline);
                 self.trace.begin_step(self.step, self.now());
-                self.cause = 0;
+                (self.cause, self.chain) = (0, Chain::default());
                 return Ok(None);
             };
             self.clock.advance_to(at);
             self.step += 1;
             self.trace.begin_step(self.step, self.now());
-            self.cause = cause;
+            (self.cause, self.chain) = (cause, chain);
             if self.step > STEP_LIMIT || self.queue.len() > QUEUE_LIMIT {
                 let waiting = self.queue.len();
                 let details = format!("{waiting} events are waiting; look for messages that answer each other forever");
@@ -318,6 +387,6 @@ impl<E> World<E> {
     }
 
     fn push(&mut self, delay: u64, scheduled: Scheduled<E>) {
-        self.queue.push(self.now() + delay, (self.cause, scheduled));
+        self.queue.push(self.now() + delay, (self.cause, self.chain, scheduled));
     }
 }
