@@ -149,6 +149,11 @@ impl Graded<'_> {
         })
     }
 
+    /// Whether the basic run succeeds.
+    pub fn works(&self) -> bool {
+        self.basic_outcome().is_ok()
+    }
+
     /// Whether the test goes on after this run.
     fn continues<E, T>(&self, run: &Performed<E, T>, spent: &mut Spent, settings: &Settings) -> bool {
         let steps = run.world.steps() + STEPS_OF_A_START;
@@ -156,7 +161,7 @@ impl Graded<'_> {
         if let Err(ending) = &run.outcome {
             spent.failed += match ending.broken.id {
                 "P-HANG" | "P-STATE" | "P-TRAFFIC" => STEPS_OF_FAILURES,
-                _ if matches!(settings.seeds, Seeds::One(_)) || self.basic_outcome().is_err() => STEPS_OF_FAILURES,
+                _ if matches!(settings.seeds, Seeds::One(_)) || !self.works() => STEPS_OF_FAILURES,
                 "REPLAY" => STEPS_OF_FAILURES / MOST_CRASHES,
                 _ if ending.broken.is_crash() => STEPS_OF_FAILURES / MOST_CRASHES,
                 _ => steps,

@@ -12,6 +12,7 @@ use std::process::ExitCode;
 
 use design_harness::Test;
 use raft_interface::Start;
+use test_design_raft::{INVARIANTS, SPECIFICATION, basic_run};
 
 /// Runs the graded test `name`. `start` wraps a solution in [`scenarios::start`].
 pub fn run(name: &'static str, start: Start) -> ExitCode {
@@ -24,5 +25,14 @@ pub fn run(name: &'static str, start: Start) -> ExitCode {
         "m2_everything_under_faults_mixed" => scenarios::everything_under_faults,
         _ => panic!("there is no test {name}; add it to `run`"),
     };
-    Test { name, invariants: test_design_raft::INVARIANTS }.each_seed(|world| scenario(world, start))
+    // A test can earn a part of its points if the Raft milestone that it is about works while the solution leads.
+    let milestone = match name {
+        "m1_each_wins_an_election_mixed" => 2,
+        "m1_snapshots_cross_mixed" | "m2_replicates_under_faults_mixed" => 4,
+        "m1_conf_changes_cross_mixed" => 6,
+        "m1_transfers_and_reads_mixed" => 7,
+        _ => 8,
+    };
+    let basic_run = |world: &mut _| basic_run(world, start, milestone, Some(1));
+    Test { name, invariants: INVARIANTS }.graded(&SPECIFICATION, basic_run).each_seed(|world| scenario(world, start))
 }

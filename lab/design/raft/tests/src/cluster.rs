@@ -7,12 +7,13 @@ use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::faults::{Fault, Victim};
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::sim_kit::trace::EventId;
-use design_harness::{Checked, MILLISECOND, Step, World};
+use design_harness::{Broken, Checked, MILLISECOND, Step, World};
 use raft_interface::eraftpb::{Message, MessageType};
 use raft_interface::{Bytes, Host, Node, Start};
 
 use crate::host::{Output, Recorder};
 use crate::observer::{Observed, Observer};
+use crate::size::Size;
 use crate::{GROUP, words};
 
 /// The virtual time between two ticks of a node.
@@ -63,11 +64,14 @@ pub struct Cluster<'a> {
     pub(crate) captured: Vec<Message>,
     /// During a search, the messages and syncs that wait for it instead of the world, with their causes in the trace.
     pub(crate) held: Option<Vec<(EventId, Event)>>,
+    pub(crate) size: Size,
+    /// Of 1000 `MsgAppend`s, how many arrive with only their first entries.
+    pub(crate) prefix_permille: u32,
     pub(crate) start: Start,
     running: BTreeMap<u64, Box<dyn Node>>,
     shut_down: BTreeSet<u64>,
     last_sync_ends: BTreeMap<u64, VirtualTime>,
-    last_sent: BTreeMap<u64, (VirtualTime, Message)>,
+    pub(crate) last_sent: BTreeMap<u64, (VirtualTime, Message)>,
     pub(crate) node_rng: SeededRng,
     fault_rng: SeededRng,
     pub(crate) requests: u64,
@@ -79,14 +83,22 @@ impl<'a> Cluster<'a> {
         Self::of_voters(world, start, &Vec::from_iter(1..=size))
     }
 
-    /// Starts a group of `least` to five voters, as the seed decides.
+    /// Starts a group of `least` to seven voters. Any twelve consecutive seeds have every size.
     pub(crate) fn of_at_least(world: &'a mut World<Event>, start: Start, least: u64) -> Checked<Self> {
-        let size = [1, 2, 3, 3, 3, 3, 4, 5, 5, 5][world.rng("size").below(10) as usize];
+        let size = [3, 5, 1, 3, 3, 4, 2, 7, 3, 5, 6, 5][(world.seed() % 12) as usize];
         Self::new(world, start, least.max(size))
     }
 
     pub(crate) fn of_voters(world: &'a mut World<Event>, start: Start, voters: &[u64]) -> Checked<Self> {
         let mut cluster = Self::without_nodes(world, start, voters);
+        voters.iter().try_for_each(|&id| cluster.add_node(id))?;
+        Ok(cluster)
+    }
+
+    /// Starts a group whose observer judges only what the nodes apply and read.
+    pub(crate) fn judging_outcomes(world: &'a mut World<Event>, start: Start, voters: &[u64]) -> Checked<Self> {
+        let mut cluster = Self::without_nodes(world, start, voters);
+        cluster.observer.only_outcomes = true;
         voters.iter().try_for_each(|&id| cluster.add_node(id))?;
         Ok(cluster)
     }
@@ -98,6 +110,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn without_nodes(world: &'a mut World<Event>, start: Start, voters: &[u64]) -> Self {
+        world.stop_loops();
         Self {
             observer: Observer::new(voters),
             rng: world.rng("scenario"),
@@ -107,6 +120,8 @@ impl<'a> Cluster<'a> {
             read_indexes: BTreeMap::new(),
             captured: Vec::new(),
             held: None,
+            size: Size::of_seed(world.seed()),
+            prefix_permille: 0,
             start,
             running: BTreeMap::new(),
             shut_down: BTreeSet::new(),
@@ -193,7 +208,21 @@ impl<'a> Cluster<'a> {
         format!("as derived from each node's messages, writes and applied entries; its own fields may differ:\n{nodes}")
     }
 
-    pub(crate) fn send(&mut self, message: Message) {
+    /// Records a breach after which the run continues.
+    pub(crate) fn record(&mut self, broken: Broken) {
+        if !self.observer.only_outcomes {
+            self.world.record(broken);
+        }
+    }
+
+    pub(crate) fn send(&mut self, mut message: Message) {
+        let has_entries = message.msg_type() == MessageType::MsgAppend && !message.entries.is_empty();
+        if has_entries && self.prefix_permille > 0 && self.fault_rng.chance(self.prefix_permille) {
+            let all = message.entries.len() as u64;
+            message.entries.truncate(self.fault_rng.below(all) as usize);
+            let what = format!("sends {all} entries, of which the network keeps {}", message.entries.len());
+            self.world.note("prefix", message.from, GROUP, vec![("what", what.into())]);
+        }
         let mut fields = words::message_fields(&message);
         if let Some(held) = &mut self.held {
             fields.push(("to", message.to.into()));
@@ -264,8 +293,10 @@ impl<'a> Cluster<'a> {
 
     fn carry_out(&mut self, id: u64, outputs: Vec<Output>) -> Checked {
         let role = self.node(id).view.role;
-        outputs.into_iter().try_for_each(|output| self.output(id, output))?;
-        self.observer.returned(id)?;
+        let checked =
+            outputs.into_iter().try_for_each(|it| self.output(id, it)).and_then(|()| self.observer.returned(id));
+        std::mem::take(&mut self.observer.recorded).into_iter().for_each(|broken| self.record(broken));
+        checked?;
         let node = self.observer.node(id);
         if (role, node.checked().term) != (node.view.role, node.view.term) {
             let role = format!("{:?}", node.view.role).to_lowercase();
@@ -302,7 +333,10 @@ impl<'a> Cluster<'a> {
                 self.read_indexes.insert(context.clone(), index);
                 self.observer.read_ready(id, &context, index)
             }
-            Output::Send(message) => {
+            Output::Send(mut message) => {
+                if !self.observer.repair(id, &mut message) {
+                    return Ok(());
+                }
                 let is_snapshot = message.msg_type() == MessageType::MsgSnapshot;
                 self.counts.messages += 1;
                 self.counts.snapshots += u64::from(is_snapshot);

@@ -53,6 +53,11 @@ impl Image {
 
     /// Performs a write. The error says why the disk cannot.
     pub fn write(&mut self, write: &Write) -> Result<(), String> {
+        self.perform(write)?;
+        self.inconsistency().map_or(Ok(()), |(_, what)| Err(what))
+    }
+
+    fn perform(&mut self, write: &Write) -> Result<(), String> {
         self.0.hard_state = write.hard_state.unwrap_or(self.0.hard_state);
         if let Some(snapshot) = &write.snapshot {
             let (index, term) = position(snapshot);
@@ -78,14 +83,20 @@ impl Image {
             }
             self.0.entries.push(entry.clone());
         }
-        let (term, commit, last) = (self.term(), self.0.hard_state.commit, self.last_index());
-        if term < self.last_term() {
-            return Err(format!("a log that ends in term {} while its hard state has term {term}", self.last_term()));
-        }
-        if commit > last {
-            return Err(format!("commit index {commit} while its log ends at index {last}"));
-        }
         Ok(())
+    }
+
+    /// How the hard state contradicts the log, and the rule against that.
+    pub(crate) fn inconsistency(&self) -> Option<(&'static str, String)> {
+        let (term, commit, last, last_term) =
+            (self.term(), self.0.hard_state.commit, self.last_index(), self.last_term());
+        if term < last_term {
+            return Some((
+                "raft-17",
+                format!("a log that ends in term {last_term} while its hard state has term {term}"),
+            ));
+        }
+        (commit > last).then(|| ("raft-18", format!("commit index {commit} while its log ends at index {last}")))
     }
 }
 
@@ -109,7 +120,7 @@ impl Disk {
     }
 
     pub(crate) fn write(&mut self, write: Write) -> Result<(), String> {
-        self.written.write(&write)?;
+        self.written.perform(&write)?;
         self.unsynced.push_back(write);
         Ok(())
     }
@@ -137,7 +148,7 @@ impl Disk {
 
     fn make_durable(&mut self, count: usize) {
         for write in self.unsynced.drain(..count) {
-            self.durable.write(&write).expect("the same write succeeded on the same contents");
+            self.durable.perform(&write).expect("the same write succeeded on the same contents");
         }
         self.synced += count;
     }

@@ -9,8 +9,11 @@
 //! | [`workload`], [`progress`] | random requests under faults, and the progress that must follow |
 //! | [`cluster`], `requests`, `host` | the nodes' inputs and outputs |
 //! | [`disk`], `machine` | a node's disk and state machine |
-//! | [`observer`] | the invariants |
+//! | [`observer`], `rules` | the invariants, and the rules that they enforce |
+//! | `basic` | the runs that show whether a milestone works at all |
+//! | `size` | the runs with large inputs |
 
+mod basic;
 pub mod cluster;
 pub mod disk;
 mod host;
@@ -19,19 +22,22 @@ pub mod observer;
 mod phases;
 pub mod progress;
 mod requests;
+mod rules;
 mod scenarios;
 mod script;
 mod search;
+mod size;
 mod words;
 pub mod workload;
 
 use std::process::ExitCode;
 
 use design_harness::sim_kit::panics::capture;
-use design_harness::{Broken, Checked, Test, World};
+use design_harness::{Broken, Checked, Test};
 use raft_interface::Start;
 
-use crate::cluster::Event;
+pub use crate::basic::basic_run;
+pub use crate::rules::SPECIFICATION;
 use crate::scenarios::{Scenario, TESTS};
 
 /// The page that defines the project's own invariants.
@@ -47,21 +53,18 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// Runs the graded test `name` on the nodes that `start` creates.
 pub fn run(name: &'static str, start: Start) -> ExitCode {
+    let Some((_, scenario)) = TESTS.iter().find(|(known, _)| *known == name) else {
+        panic!("there is no test {name}; add it to `scenarios::TESTS`")
+    };
+    let milestone = name[1..2].parse().expect("a test's name starts with its milestone");
     let test = Test { name, invariants: INVARIANTS };
-    match TESTS.iter().find(|(known, _)| *known == name) {
-        Some((_, Scenario::Seeded(scenario))) => test.each_seed(|world| scenario(world, start)),
-        Some((_, Scenario::Measured(scenario))) => test.efficiency(|world| scenario(world, start)),
-        Some((_, Scenario::Cases(scenario, milestone))) => {
-            test.each_case(|world, case| scenario(world, start, *milestone, case as usize))
-        }
-        Some((_, Scenario::Searched(origins))) => search::run(&test, start, origins),
-        None => panic!("there is no test {name}; add it to `scenarios::TESTS`"),
-    }
-}
-
-/// Gives a new world another seed. It keeps its trace, which the runner has set up.
-fn reseed(world: &mut World<Event>, seed: u64) {
-    world.trace = std::mem::replace(world, World::new(seed, 0, None)).trace;
+    let graded = test.graded(&SPECIFICATION, |world| basic_run(world, start, milestone, None));
+    basic::without_skipped(&test, start, milestone, || match scenario {
+        Scenario::Seeded(scenario) => graded.each_seed(|world| scenario(world, start)),
+        Scenario::Measured(scenario) => graded.efficiency(|world| scenario(world, start)),
+        Scenario::Cases(scenario) => graded.each_case(|world, case| scenario(world, start, milestone, case as usize)),
+        Scenario::Searched(origins) => search::run(&graded, start, origins),
+    })
 }
 
 /// Turns a panic into a report, to which the caller can add.

@@ -39,7 +39,10 @@ impl Machine {
     }
 
     pub(crate) fn apply(&mut self, entry: &Entry) {
-        (self.index, self.term, self.digest) = (entry.index, entry.term, digest((self.digest, &entry.data)));
+        (self.index, self.term) = (entry.index, entry.term);
+        if !entry.data.is_empty() {
+            self.digest = digest((self.digest, &entry.data));
+        }
         if let Some(change) = conf_change(entry) {
             self.voters.retain(|&voter| voter != change.node_id);
             if change.change_type() == ConfChangeType::AddNode {

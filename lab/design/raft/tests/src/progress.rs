@@ -4,6 +4,7 @@ use design_harness::{Broken, Checked, MILLISECOND, SECOND};
 use raft_interface::eraftpb::ConfChangeType::{self, AddNode, RemoveNode};
 use raft_interface::{Bytes, ELECTION_TICKS};
 
+use crate::basic::uses;
 use crate::cluster::{Cluster, TICK};
 
 /// The time that connected nodes get for each step of progress.
@@ -15,7 +16,8 @@ pub const LONGEST_TIMEOUT: u64 = (2 * ELECTION_TICKS + 2) * TICK;
 impl Cluster<'_> {
     /// The report that `what` did not happen.
     pub fn stuck(&self, rule: &'static str, what: impl AsRef<str>) -> Broken {
-        Broken::stuck(rule, format!("{}\n{}", what.as_ref(), self.describe()))
+        let broken = Broken::stuck(rule, format!("{}\n{}", what.as_ref(), self.describe()));
+        broken.at_node(self.world.leader.or(self.running().first().copied()).unwrap_or(0))
     }
 
     /// Runs until `is_done`, and fails if that takes longer than `limit`.
@@ -59,7 +61,22 @@ impl Cluster<'_> {
     /// Waits until `nodes` have applied `index`.
     pub fn await_applied(&mut self, nodes: &[u64], index: u64) -> Checked {
         let what = format!("the nodes {nodes:?} to apply index {index}, without further proposals");
-        self.wait("L-APPLY", &what, PATIENCE, |cluster| cluster.have_applied(nodes, index))
+        let waited = self.wait("L-APPLY", &what, PATIENCE, |cluster| cluster.have_applied(nodes, index));
+        waited.or_else(|stall| self.announce_commit(nodes, index, stall))
+    }
+
+    /// Excuses a stall if followers lack only the commit index, and the next proposal brings it. No client waits then.
+    fn announce_commit(&mut self, nodes: &[u64], index: u64, stall: Broken) -> Checked {
+        let leader = self.world.leader.filter(|&id| self.world.is_up(id) && self.have_applied(&[id], index));
+        let has_entry = |&id: &u64| self.node(id).disk.written.holds(index, self.observer.ledger.entry(index).term);
+        let is_stall = matches!(stall.id, "L-APPLY" | "L-COMMIT");
+        let Some(leader) = leader.filter(|_| is_stall && nodes.iter().all(has_entry)) else { return Err(stall) };
+        self.propose(leader)?;
+        if !self.run_until(SECOND, |cluster| cluster.have_applied(nodes, index))? {
+            return Err(stall);
+        }
+        self.record(stall.rule("raft-130"));
+        Ok(())
     }
 
     /// Whether `nodes` have applied `index`.
@@ -69,14 +86,18 @@ impl Cluster<'_> {
 
     /// Proposes a command at a leader that has no reason to reject it.
     pub fn must_propose(&mut self, leader: u64) -> Checked<u64> {
-        self.propose(leader)?
-            .ok_or_else(|| self.stuck("L-COMMIT", format!("the leader, node {leader}, rejected a proposal")))
+        self.propose(leader)?.ok_or_else(|| {
+            self.stuck("L-COMMIT", format!("the leader, node {leader}, rejected a proposal")).rule("raft-51")
+        })
     }
 
     /// Proposes a conf change at a leader that has no reason to reject it.
     pub(crate) fn must_change(&mut self, leader: u64, kind: ConfChangeType, node: u64) -> Checked<u64> {
         self.propose_conf_change(leader, kind, node)?.ok_or_else(|| {
-            self.stuck("L-CONF", format!("node {leader} has applied its log, but rejected a conf change"))
+            // A leader that has applied its log has nothing left to wait for. Its successor can remove it.
+            let is_final = self.have_applied(&[leader], self.node(leader).view.last) && node != leader;
+            let what = format!("the leader, node {leader}, has no pending conf change, but rejected {kind:?} {node}");
+            self.stuck("L-CONF", what).rule(if is_final { "raft-122" } else { "raft-101" })
         })
     }
 
@@ -85,7 +106,19 @@ impl Cluster<'_> {
         let (voters, term) = (self.voters(), self.node(leader).view.term + 1);
         self.transfer_leader(leader, target)?;
         let what = format!("node {target} to take over from node {leader} and lead term {term}");
-        self.wait("L-CONF", &what, LONGEST_TIMEOUT, |cluster| cluster.leader_of(&voters) == Some((target, term)))
+        if self.run_until(LONGEST_TIMEOUT, |cluster| cluster.leader_of(&voters) == Some((target, term)))? {
+            return Ok(());
+        }
+        let late = self.stuck("L-CONF", format!("the test waited {} ms for {what}", LONGEST_TIMEOUT / MILLISECOND));
+        for _ in 0..3 {
+            let leader = self.await_stable_leader()?;
+            if leader == target {
+                self.record(late.rule("raft-97"));
+                return Ok(());
+            }
+            self.transfer_leader(leader, target)?;
+        }
+        Err(late.rule("raft-131"))
     }
 
     /// Has `nodes` apply `count` new commands, and returns their leader. It proposes again only after a rejection or
@@ -101,9 +134,8 @@ impl Cluster<'_> {
             };
             let is_deposed = |cluster: &Self| cluster.leader_of(nodes) != Some((leader, term));
             let what = format!("the nodes {nodes:?} to apply the proposal at index {index}");
-            self.wait("L-COMMIT", &what, PATIENCE, |cluster| {
-                cluster.have_applied(nodes, index) || is_deposed(cluster)
-            })?;
+            self.wait("L-COMMIT", &what, PATIENCE, |cluster| cluster.have_applied(nodes, index) || is_deposed(cluster))
+                .or_else(|stall| self.announce_commit(nodes, index, stall))?;
             if !is_deposed(self) {
                 return Ok(leader);
             }
@@ -119,7 +151,7 @@ impl Cluster<'_> {
 
     /// Ends all faults. The voters must elect a leader, apply its whole log, and then apply a new command.
     pub fn recover(&mut self) -> Checked<u64> {
-        self.sync_crash_permille = 0;
+        (self.sync_crash_permille, self.prefix_permille) = (0, 0);
         self.world.heal();
         let leader = self.await_stable_leader()?;
         self.await_applied(&self.voters(), self.node(leader).view.last)?;
@@ -130,15 +162,15 @@ impl Cluster<'_> {
     /// in turn, because an interrupted request may have left state on any of them.
     pub(crate) fn recover_and_serve(&mut self, milestone: u64) -> Checked {
         let mut leader = self.recover()?;
-        let mut successors = if milestone >= 5 { self.voters_except(leader) } else { Vec::new() };
+        let mut successors = if uses(milestone, 5) { self.voters_except(leader) } else { Vec::new() };
         loop {
             if milestone >= 7 {
                 self.read_everywhere()?;
             }
-            if milestone >= 4 {
+            if uses(milestone, 4) {
                 self.voters().into_iter().try_for_each(|id| self.compact(id))?;
             }
-            if milestone >= 6 {
+            if uses(milestone, 6) {
                 self.add_and_remove(leader)?;
             }
             leader = self.replicate(&self.voters(), 1)?;
@@ -153,7 +185,7 @@ impl Cluster<'_> {
     fn add_and_remove(&mut self, leader: u64) -> Checked {
         let mut ids = (leader..=u64::MAX).chain((1..leader).rev());
         let new = ids.find(|id| !self.observer.nodes.contains_key(id)).expect("an id is unused");
-        let room = self.voters_except(leader).get(3).map(|&follower| (RemoveNode, follower));
+        let room = self.voters_except(leader).get(5).map(|&follower| (RemoveNode, follower));
         self.add_node(new)?;
         for (kind, id) in room.into_iter().chain([(AddNode, new), (RemoveNode, new)]) {
             let index = self.must_change(leader, kind, id)?;

@@ -36,7 +36,13 @@ impl Cluster<'_> {
             if self.requests % 3 == 1 { (0, Bytes::new()) } else { (!self.requests, self.unique_bytes()) };
         let change = ConfChange { id: label, change_type: kind.into(), node_id, context };
         let index = self.call(id, |node, host| node.propose_conf_change(host, change.clone()))?;
-        self.check_proposal(id, index, EntryType::EntryConfChange, |entry| conf_change(entry) == Some(change))
+        let written = index.and_then(|index| self.node(id).disk.written.entry(index)).and_then(conf_change);
+        if let Some(written) = written.as_ref().filter(|written| **written != change) {
+            let details = format!("node {id} accepted {change:?}\nbut wrote {written:?}");
+            self.record(Broken::contract("D-PROPOSAL", details).rule("raft-99"));
+        }
+        let has_effect = written.is_some_and(|it| (it.change_type(), it.node_id) == (kind, node_id));
+        self.check_proposal(id, index, EntryType::EntryConfChange, |_| has_effect)
     }
 
     /// Asks a running node to compact its log.
@@ -48,7 +54,7 @@ impl Cluster<'_> {
         if index < applied {
             let details =
                 format!("node {id} has applied index {applied}, but after `compact` its snapshot has index {index}");
-            return Err(Broken::contract("D-SNAPSHOT", details));
+            self.record(Broken::contract("D-SNAPSHOT", details).rule("raft-76"));
         }
         Ok(())
     }
@@ -92,28 +98,24 @@ impl Cluster<'_> {
         kind: EntryType,
         has_content: impl FnOnce(&raft_interface::eraftpb::Entry) -> bool,
     ) -> Checked<Option<u64>> {
-        let Some(index) = index else { return Ok(None) };
+        let Some(index) = index.filter(|_| !self.observer.only_outcomes) else { return Ok(index) };
         let node = &self.observer.nodes[&id];
-        match node.disk.written.entry(index) {
-            Some(entry)
-                if node.leads() && entry.term == node.view.term && entry.entry_type() == kind && has_content(entry) =>
-            {
-                if !self.observer.ledger.proposed.insert((index, entry.term)) {
-                    return Err(Broken::contract(
-                        "D-PROPOSAL",
-                        format!("node {id} accepted two proposals at index {index}"),
-                    ));
-                }
-                Ok(Some(index))
-            }
-            entry => {
-                let details = format!(
-                    "node {id} accepted a proposal at index {index}, but has not written it there as the leader\n\
-                     the entry at that index: {entry:?}\nnode {id} {}",
-                    words::node(node)
-                );
-                Err(Broken::contract("D-PROPOSAL", details))
-            }
+        let entry = node.disk.written.entry(index);
+        let broken = |rule, reason| {
+            let (entry, node) = (entry.map_or("none".to_owned(), words::entry), words::node(node));
+            let details = format!(
+                "node {id} accepted a proposal at index {index}, but {reason}\nits entry there: {entry}\nnode {id} {node}"
+            );
+            Broken::contract("D-PROPOSAL", details).rule(rule)
+        };
+        let is_first = self.observer.ledger.proposed.insert((index, node.view.term));
+        match entry {
+            None if index > node.view.last => self.record(broken("raft-23", "has not written it")),
+            _ if !node.leads() => return Err(broken("raft-52", "does not lead")),
+            _ if !is_first => return Err(broken("raft-53", "has accepted another one there")),
+            Some(entry) if entry.term == node.view.term && entry.entry_type() == kind && has_content(entry) => {}
+            _ => return Err(broken("raft-53", "has written something else there")),
         }
+        Ok(Some(index))
     }
 }

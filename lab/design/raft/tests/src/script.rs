@@ -1,4 +1,7 @@
 //! Tests of one node whose peers the test plays, message by message. The invariants are checked as in any other test.
+//!
+//! Each expectation names its rule. Most are rules of conformance, because the observer judges whether a deviation is
+//! unsafe. A script continues after a deviation unless its later messages would then be lies.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,9 @@ use raft_interface::{CAMPAIGN_TRANSFER, ELECTION_TICKS, HEARTBEAT_TICKS, Start};
 use crate::cluster::{Cluster, Event, TICK};
 use crate::disk::position;
 use crate::observer::Observed;
-use crate::words;
+use crate::progress::PATIENCE;
+use crate::size::{LARGEST_COMMAND, Size, command};
+use crate::{basic, words};
 
 /// The node under test.
 pub const NODE: u64 = 1;
@@ -59,6 +64,15 @@ impl Peer {
         Self { id, term, log: (1..).zip(terms).map(entry).collect() }
     }
 
+    /// Inserts the padding of `size` after the entry at `index`, in its term.
+    pub fn padded(mut self, index: usize, size: Size) -> Self {
+        let data = if size == Size::Wide { command(LARGEST_COMMAND) } else { "padding".into() };
+        let entry = Entry { term: self.log[index - 1].term, data, ..Entry::default() };
+        self.log.splice(index..index, vec![entry; size.padding() as usize]);
+        (1..).zip(&mut self.log).for_each(|(index, entry)| entry.index = index);
+        self
+    }
+
     /// Makes the entry at `index` a conf change.
     pub fn changing(mut self, index: u64, kind: ConfChangeType, node_id: u64) -> Self {
         let entry = &mut self.log[index as usize - 1];
@@ -95,7 +109,6 @@ pub struct Script<'a> {
     pub is_quiet: bool,
     /// Whether the node has sent a pre-vote request.
     pub uses_pre_vote: bool,
-    last_sent: Option<Message>,
     milliseconds: u64,
 }
 
@@ -112,9 +125,24 @@ impl<'a> Script<'a> {
             milestone: 1,
             is_quiet: false,
             uses_pre_vote: false,
-            last_sent: None,
             milliseconds: 0,
         })
+    }
+
+    /// A script with `least` to seven voters. Consecutive seeds have each number in turn, from five.
+    pub fn of_at_least(world: &'a mut World<Event>, start: Start, least: u64) -> Checked<Self> {
+        let voters = least + world.seed().wrapping_add(5 - least) % (8 - least);
+        Self::new(world, start, &Vec::from_iter(1..=voters))
+    }
+
+    /// Whether the checks of `phases` use the feature of this milestone.
+    pub fn uses(&self, feature: u64) -> bool {
+        basic::uses(self.milestone, feature)
+    }
+
+    /// The first peers, which are a bare majority with the node.
+    pub fn majority(&self) -> Vec<u64> {
+        self.peers()[..self.peers().len().div_ceil(2)].to_vec()
     }
 
     pub fn node(&self) -> &Observed {
@@ -128,7 +156,6 @@ impl<'a> Script<'a> {
 
     pub fn send(&mut self, message: Message) {
         self.cluster.observer.ledger.proposed.extend(message.entries.iter().map(|entry| (entry.index, entry.term)));
-        self.last_sent = Some(message.clone());
         self.cluster.send(message);
     }
 
@@ -202,31 +229,52 @@ impl<'a> Script<'a> {
     }
 
     /// The report that the node does not do what `must` says.
-    pub fn failure(&self, must: &str) -> Broken {
+    pub fn failure(&self, rule: &str, must: &str) -> Broken {
         let mut details = format!("the test plays the peers of node {NODE}, which must {must}");
-        if let Some(sent) = &self.last_sent {
-            details += &format!("\nthe test's last message, from node {}: {}", sent.from, words::message(sent));
-        }
         for message in &self.inbox[self.inbox.len().saturating_sub(5)..] {
             details += &format!("\nnode {NODE} sent {}", words::message(message));
         }
-        Broken::contract("D-PROTOCOL", format!("{details}\n{}", self.cluster.describe()))
+        Broken::contract("D-PROTOCOL", format!("{details}\n{}", self.cluster.describe())).rule(rule).at_node(NODE)
     }
 
-    pub fn require(&self, must: &str, holds: bool) -> Checked {
-        if holds { Ok(()) } else { Err(self.failure(must)) }
+    /// Records an expectation that fails in `work`, and lets the script continue.
+    pub fn tolerate<T>(&mut self, work: impl FnOnce(&mut Self) -> Checked<T>) -> Checked {
+        match work(self) {
+            Err(broken) if broken.id == "D-PROTOCOL" => {
+                self.cluster.record(broken);
+                // A replay ends here.
+                self.cluster.run_for(0)
+            }
+            other => other.map(drop),
+        }
+    }
+
+    /// Records the breach unless the condition holds.
+    pub fn check(&mut self, rule: &str, must: &str, holds: bool) -> Checked {
+        self.tolerate(|script| script.require(rule, must, holds))
+    }
+
+    /// Ends the run unless the condition holds.
+    pub fn require(&self, rule: &str, must: &str, holds: bool) -> Checked {
+        if holds { Ok(()) } else { Err(self.failure(rule, must)) }
     }
 
     /// The node must send a matching message within `ticks`.
-    pub fn expect(&mut self, must: &str, ticks: u64, matches: impl Fn(&Message) -> bool) -> Checked<Message> {
+    pub fn expect(
+        &mut self,
+        rule: &str,
+        must: &str,
+        ticks: u64,
+        matches: impl Fn(&Message) -> bool,
+    ) -> Checked<Message> {
         let found = self.poll(ticks, |script| script.take(&matches))?;
-        found.ok_or_else(|| self.failure(&format!("{must} (the test waited {ticks} ticks)")))
+        found.ok_or_else(|| self.failure(rule, &format!("{must} (the test waited {ticks} ticks)")))
     }
 
     /// The node must not have sent a matching message, nor send one for `ticks`.
-    pub fn forbid(&mut self, must: &str, ticks: u64, matches: impl Fn(&Message) -> bool) -> Checked {
+    pub fn forbid(&mut self, rule: &str, must: &str, ticks: u64, matches: impl Fn(&Message) -> bool) -> Checked {
         let found = self.poll(ticks, |script| script.inbox.iter().any(&matches).then_some(()))?;
-        self.require(must, found.is_none())
+        self.require(rule, must, found.is_none())
     }
 
     /// Sends a request. The node must send its sender a matching response of the type `kind`.
@@ -234,6 +282,7 @@ impl<'a> Script<'a> {
         &mut self,
         request: Message,
         kind: MessageType,
+        rule: &str,
         must: &str,
         matches: impl Fn(&Message) -> bool,
     ) -> Checked {
@@ -241,30 +290,73 @@ impl<'a> Script<'a> {
         self.clear();
         self.send(request);
         let must = format!("{must}, with a {}", kind.as_str_name());
-        self.expect(&must, SOON, |sent| sent.msg_type() == kind && sent.to == from && matches(sent)).map(drop)
+        self.expect(rule, &must, SOON, |sent| sent.msg_type() == kind && sent.to == from && matches(sent)).map(drop)
     }
 
     /// The node must grant or reject a request for its vote.
     pub fn ask_vote(&mut self, request: Message, grant: bool, why: &str) -> Checked {
         let (term, must) = (request.term, format!("{} its vote {why}", if grant { "grant" } else { "deny" }));
-        self.ask(request, MsgRequestVoteResponse, &must, |sent| sent.term == term && sent.reject != grant)
+        let asked = self
+            .ask(request, MsgRequestVoteResponse, "raft-37", &must, |sent| sent.term == term && sent.reject != grant);
+        self.tolerate_in_term(term, self.if_silent("raft-36", MsgRequestVoteResponse, asked))
+    }
+
+    /// Blames `rule` for a failed expectation if the node has sent no message of this type at all.
+    fn if_silent(&self, rule: &str, kind: MessageType, asked: Checked) -> Checked {
+        let is_silent = self.inbox.iter().all(|sent| sent.msg_type() != kind);
+        asked.map_err(|broken| if is_silent && broken.id == "D-PROTOCOL" { broken.rule(rule) } else { broken })
+    }
+
+    fn tolerate_in_term(&mut self, term: u64, asked: Checked) -> Checked {
+        if self.node().view.term == term { self.tolerate(|_| asked) } else { asked }
     }
 
     /// The node must acknowledge one of `indexes` in response to entries or a snapshot.
     pub fn replicate(&mut self, request: Message, indexes: &[u64], why: &str) -> Checked {
-        let allowed = Vec::from_iter(indexes.iter().map(u64::to_string)).join(" or ");
+        let allowed = match indexes {
+            [first, second, _, .., last] => format!("{first}, or {second} to {last},"),
+            _ => Vec::from_iter(indexes.iter().map(u64::to_string)).join(" or "),
+        };
         let (term, must) = (request.term, format!("acknowledge index {allowed} {why}"));
-        self.ask(request, MsgAppendResponse, &must, |sent| {
+        let end = request.entries.last().map_or((request.index, request.log_term), |entry| (entry.index, entry.term));
+        let (rule, end) = match &request.snapshot {
+            Some(snapshot) => ("raft-82", position(snapshot)),
+            None => (if request.index < self.node().view.truncated { "raft-87" } else { "raft-60" }, end),
+        };
+        let asked = self.ask(request, MsgAppendResponse, rule, &must, |sent| {
             sent.term == term && !sent.reject && indexes.contains(&sent.index)
-        })
+        });
+        if self.node().disk.written.holds(end.0, end.1) { self.tolerate_in_term(term, asked) } else { asked }
     }
 
     pub fn expect_rejection(&mut self, append: Message, hint: u64, hint_term: u64) -> Checked {
-        let expected = (true, append.index, hint, hint_term);
+        let (term, expected) = (append.term, (true, append.index, hint, hint_term));
         let must = format!("reject index {} with reject_hint {hint} and log_term {hint_term}", append.index);
-        self.ask(append, MsgAppendResponse, &must, |sent| {
+        let asked = self.ask(append, MsgAppendResponse, "raft-57", &must, |sent| {
             (sent.reject, sent.index, sent.reject_hint, sent.log_term) == expected
-        })
+        });
+        self.tolerate_in_term(term, self.if_silent("raft-56", MsgAppendResponse, asked))
+    }
+
+    /// The node must respond to a deposed leader's request with its own term.
+    pub fn depose(&mut self, request: Message) -> Checked {
+        let (term, must) = (self.node().view.term, "tell a deposed leader its term, with index 0 and without `reject`");
+        let is_response = |sent: &Message| sent.term >= term && sent.index == 0 && !sent.reject;
+        self.tolerate(|script| script.ask(request, MsgAppendResponse, "raft-8", must, is_response))
+    }
+
+    /// The node must accept a proposal, because its transfer has timed out.
+    pub fn expect_aborted_transfer(&mut self) -> Checked {
+        let must = "abort a transfer whose target does not campaign, and accept proposals again";
+        for waited in 0..PATIENCE / TICK / TIMEOUT {
+            if self.cluster.propose(NODE)?.is_some() {
+                return self.check("raft-92", &format!("{must} within 20 ticks"), waited == 0);
+            }
+            // A leader that has stepped down blocks nothing.
+            self.require("raft-90", "keep leading during a transfer", self.node().leads())?;
+            self.idle(TIMEOUT)?;
+        }
+        Err(self.failure("raft-131", must))
     }
 
     pub fn transfer(&mut self, target: u64) -> Checked {
@@ -275,21 +367,31 @@ impl<'a> Script<'a> {
     pub fn beat(&mut self, heartbeat: Message) -> Checked {
         let (term, context) = (heartbeat.term, heartbeat.context.clone());
         let must = "respond to a heartbeat in its term and with its context";
-        self.ask(heartbeat, MsgHeartbeatResponse, must, |sent| sent.term == term && sent.context == context)
+        let asked = self
+            .ask(heartbeat, MsgHeartbeatResponse, "raft-35", must, |sent| sent.term == term && sent.context == context);
+        self.tolerate_in_term(term, self.if_silent("raft-40", MsgHeartbeatResponse, asked))
     }
 
-    pub fn expect_applied(&mut self, index: u64, why: &str) -> Checked {
+    pub fn expect_applied(&mut self, rule: &str, index: u64, why: &str) -> Checked {
         let applied = self.poll(2 * SOON, |script| script.cluster.have_applied(&[NODE], index).then_some(()))?;
-        self.require(&format!("apply index {index} {why}"), applied.is_some())
+        let outcome = self.require(rule, &format!("apply index {index} {why}"), applied.is_some());
+        let is_needed = self.node().leads() || !self.node().pending_conf_changes().is_empty();
+        if is_needed { outcome } else { self.tolerate(|_| outcome) }
     }
 
     /// Waits for the node's next election, and returns its term.
     pub fn await_campaign(&mut self, peer: u64) -> Checked<u64> {
         let term = self.cluster.node(NODE).view.term;
         self.clear();
-        let must = format!("ask node {peer} for its vote when its election timeout has passed");
-        let is_request = |sent: &Message| sent.msg_type() == MsgRequestVote && sent.to == peer && sent.term > term;
-        self.term = self.expect(&must, TIMEOUT, is_request)?.term;
+        let is_request = |sent: &Message| sent.msg_type() == MsgRequestVote && sent.term > term;
+        let campaigns = |script: &mut Self| script.inbox.iter().any(is_request).then_some(());
+        if self.poll(TIMEOUT, campaigns)?.is_none() {
+            let is_only_late = self.poll(PATIENCE / TICK, campaigns)?.is_some();
+            self.require("raft-25", "campaign when it hears from no leader (the test waited 10 s)", is_only_late)?;
+            self.check("raft-26", "campaign within 19 ticks", false)?;
+        }
+        let must = format!("ask node {peer} for its vote");
+        self.term = self.expect("raft-31", &must, SOON, |sent| is_request(sent) && sent.to == peer)?.term;
         Ok(self.term)
     }
 
@@ -300,7 +402,7 @@ impl<'a> Script<'a> {
             script.inbox.iter().any(|sent| is_from_leader(sent) && sent.term == script.term).then_some(())
         };
         let has_led = self.poll(SOON + HEARTBEAT_TICKS, has_led)?.is_some();
-        self.require("lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
+        self.require("raft-39", "lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
     }
 
     /// Elects the node with these votes when it next campaigns.
@@ -326,13 +428,13 @@ impl<'a> Script<'a> {
     /// Has `peers`, which are a majority with the node, acknowledge `index`. The node must apply it.
     pub fn commit_with(&mut self, peers: &[u64], index: u64) -> Checked {
         peers.iter().try_for_each(|&peer| self.acknowledge(peer, index))?;
-        self.expect_applied(index, "when a majority has acknowledged it")
+        self.expect_applied("raft-63", index, "when a majority has acknowledged it")
     }
 
     /// Plays a follower that accepts whatever the node sends, but acknowledges no more than `index`.
     pub fn acknowledge(&mut self, peer: u64, index: u64) -> Checked {
         let (term, mut acknowledged) = (self.term, None);
-        let done = self.poll(ELECTION_TICKS, |script| {
+        let done = self.poll(ELECTION_TICKS * index.div_ceil(100).max(1), |script| {
             let held = script.received.get(&(term, peer)).map(|&received| received.min(index));
             if held > acknowledged {
                 acknowledged = held;
@@ -340,7 +442,7 @@ impl<'a> Script<'a> {
             }
             held.filter(|&held| held == index)
         })?;
-        self.require(&format!("send its log up to index {index} to node {peer}"), done.is_some())?;
+        self.require("raft-66", &format!("send its log up to index {index} to node {peer}"), done.is_some())?;
         self.step()
     }
 }

@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use design_harness::sim_kit::rng::SeededRng;
-use design_harness::{Checked, SUPERVISOR, Step, Test, World};
+use design_harness::{Checked, Graded, SUPERVISOR, Step, World};
 use raft_interface::Start;
 use raft_interface::eraftpb::{ConfChangeType, Message, MessageType};
 
 use crate::cluster::{Cluster, Event, TICK};
 use crate::machine::digest;
 use crate::script::TIMEOUT;
-use crate::{GROUP, catching, reseed, words};
+use crate::{GROUP, catching, words};
 use Action::*;
 
 const RUNS_PER_ORIGIN: usize = 5_000;
@@ -62,7 +62,7 @@ pub struct Origin {
     pub actions: &'static [Move],
 }
 
-pub fn run(test: &Test, start: Start, origins: &[Origin]) -> ExitCode {
+pub fn run(test: &Graded, start: Start, origins: &[Origin]) -> ExitCode {
     let paths = (0..origins.len()).map(|origin| (origin, Vec::new())).collect();
     let search =
         RefCell::new(Search { start, origins, paths, expanded: 0, seen: vec![BTreeSet::new(); origins.len()] });
@@ -71,12 +71,10 @@ pub fn run(test: &Test, start: Start, origins: &[Origin]) -> ExitCode {
         // To replay one case, the search has to find its path again.
         while case >= search.paths.len() && search.expanded < search.paths.len() {
             let next = search.expanded;
-            if search.visit(&mut World::new(seed, 0, None), next).is_err() {
-                reseed(world, seed);
-                return search.visit(world, next);
-            }
+            // A failure on the way is that of another case.
+            let _ = search.visit(&mut World::new(seed, 0, None), next);
         }
-        reseed(world, seed);
+        world.reseed(seed);
         search.visit(world, case)
     })
 }
@@ -110,16 +108,15 @@ impl Search<'_> {
             let continuations = Vec::from_iter(moves.map(|next| (next, run.histories_after(next))));
             run.finish((path.len() <= SERVED_DEPTH).then_some(milestone)).map(|()| continuations)
         });
-        let continuations = outcome.map_err(|broken| words::explain(broken, &story.join("\n")))?;
         if case == self.expanded {
             self.expanded += 1;
-            for (next, histories) in continuations {
+            for &(next, histories) in outcome.iter().flatten() {
                 if self.seen[origin].len() < RUNS_PER_ORIGIN && self.seen[origin].insert(histories) {
                     self.paths.push((origin, [&path[..], &[next]].concat()));
                 }
             }
         }
-        Ok(true)
+        outcome.map(|_| true).map_err(|broken| words::explain(broken, &story.join("\n")))
     }
 }
 

@@ -2,9 +2,10 @@
 
 use design_harness::{Broken, Fields};
 use raft_interface::Write;
-use raft_interface::eraftpb::{Message, MessageType::*};
+use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 
 use crate::disk::position;
+use crate::machine::digest;
 use crate::observer::Observed;
 
 fn index(message: &Message) -> u64 {
@@ -43,7 +44,15 @@ pub fn message_fields(message: &Message) -> Fields {
         ("entries", (message.entries.len() as u64).into()),
         ("commit", message.commit.into()),
         ("reject", u64::from(message.reject).into()),
+        // Rounds of heartbeats differ in nothing else, and must not be taken for a loop.
+        ("context_digest", if message.context.is_empty() { 0 } else { digest(&message.context) % 1_000_000 }.into()),
     ]
+}
+
+pub fn entry(entry: &Entry) -> String {
+    let Entry { index, term, data, .. } = entry;
+    let start = data[..data.len().min(40)].escape_ascii();
+    format!("{} {index} of term {term} with {} bytes \"{start}\"", entry.entry_type().as_str_name(), data.len())
 }
 
 pub fn write(write: &Write) -> String {

@@ -5,7 +5,9 @@ use design_harness::sim_kit::faults::FaultMix;
 use design_harness::{Checked, MILLISECOND, SECOND};
 use raft_interface::eraftpb::ConfChangeType;
 
+use crate::basic::uses;
 use crate::cluster::Cluster;
+use crate::size::{BURST, Size, command};
 
 /// How long faults occur.
 pub const FAULT_PHASE: u64 = 12 * SECOND;
@@ -17,7 +19,11 @@ pub const NO_CRASHES: FaultMix = FaultMix { partitions: true, unreliable: true, 
 pub const ALL_FAULTS: FaultMix = FaultMix { crashes: true, ..NO_CRASHES };
 
 /// No node is added to a run that has had this many.
-const MOST_NODES: u64 = 10;
+const MOST_NODES: u64 = 12;
+
+/// A leader may resend its log with each proposal while faults last, so a large run has only a few large requests.
+const LARGE_REQUESTS: u64 = 3;
+const LARGE_COMMAND: usize = 66 << 10;
 
 /// What a client, the application or an administrator asks of a node.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,10 +34,22 @@ pub enum Request {
     Compact,
     /// A leader transfer.
     Transfer,
-    /// A conf change that takes the group to three to five voters.
+    /// A conf change that takes the group towards three to five voters.
     ConfChange,
     /// A read.
     Read,
+}
+
+impl Request {
+    fn milestone(self) -> u64 {
+        match self {
+            Self::Propose => 2,
+            Self::Compact => 4,
+            Self::Transfer => 5,
+            Self::ConfChange => 6,
+            Self::Read => 7,
+        }
+    }
 }
 
 /// Every request, with its weight.
@@ -46,9 +64,12 @@ pub const EVERYTHING: &[(Request, u64)] = &[
 impl Cluster<'_> {
     /// Makes requests, drawn by their weights, while faults occur. Then the group must recover.
     pub fn run_under_faults(&mut self, faults: FaultMix, weights: &[(Request, u64)]) -> Checked {
-        let requests = Vec::from_iter(weights.iter().flat_map(|&(request, weight)| (0..weight).map(move |_| request)));
+        let milestone = weights.iter().map(|(request, _)| request.milestone()).fold(2, u64::max);
+        let weights = weights.iter().filter(|(request, _)| uses(milestone, request.milestone()));
+        let requests = Vec::from_iter(weights.flat_map(|&(request, weight)| (0..weight).map(move |_| request)));
         self.world.plan_faults(faults, FAULT_PHASE);
         self.sync_crash_permille = if faults.crashes { 10 } else { 0 };
+        self.prefix_permille = if faults.unreliable { 100 } else { 0 };
         let end = self.world.now() + FAULT_PHASE;
         let mut schedule = self.world.rng("requests");
         let mut number = 0;
@@ -58,24 +79,35 @@ impl Cluster<'_> {
             self.rng = schedule.fork("request");
             let request = *self.rng.pick(&requests).expect("the workload has requests");
             if !self.running().is_empty() && self.world.admits(External::Operation { client: 1, number }) {
-                self.make(request)?;
+                if number % 100 == 0 && number <= 100 * LARGE_REQUESTS {
+                    self.make_large_request()?;
+                } else {
+                    self.make(request)?;
+                }
             }
             self.run_for(schedule.within(MILLISECOND..=60 * MILLISECOND))?;
         }
-        let milestones = requests.iter().map(|request| match request {
-            Request::Propose => 2,
-            Request::Compact => 4,
-            Request::Transfer => 5,
-            Request::ConfChange => 6,
-            Request::Read => 7,
-        });
-        self.recover_and_serve(milestones.fold(2, u64::max))
+        self.recover_and_serve(milestone)
     }
 
     /// Every voter must serve a read. The group has a leader that has committed an entry of its term.
     pub fn read_everywhere(&mut self) -> Checked {
         let reads = self.voters().into_iter().map(|id| Ok((id, self.read(id)?))).collect::<Checked<Vec<_>>>()?;
         reads.iter().try_for_each(|(id, context)| self.await_read(*id, context))
+    }
+
+    fn make_large_request(&mut self) -> Checked {
+        for id in self.running() {
+            let accepts = |cluster: &Self| cluster.world.is_up(id) && cluster.node(id).leads();
+            match self.size {
+                Size::Long => {
+                    (0..BURST).try_for_each(|_| if accepts(self) { self.propose(id).map(drop) } else { Ok(()) })?
+                }
+                Size::Wide if accepts(self) => drop(self.propose_data(id, command(LARGE_COMMAND))?),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     fn make(&mut self, request: Request) -> Checked {

@@ -11,6 +11,7 @@ use raft_interface::eraftpb::{Entry, Snapshot};
 use super::{Observed, Observer};
 use crate::disk::position;
 use crate::machine::Machine;
+use crate::words;
 
 /// The committed entries, and the state that each leads to.
 pub struct Ledger {
@@ -78,13 +79,22 @@ impl Observed {
     fn is_on_majority(&self, index: u64) -> bool {
         self.replicas(index).len() > self.machine.voters.len() / 2
     }
+
+    /// Whether the leader could commit `index` if the voters that `also_holds` an index counted too.
+    fn could_commit(&self, index: u64, also_holds: impl Fn(u64, u64) -> bool) -> bool {
+        let own = (index..=self.view.last).find(|&at| self.disk.written.term_at(at) == Some(self.view.term));
+        own.is_some_and(|own| {
+            let (replicas, voters) = (self.replicas(own), &self.machine.voters);
+            voters.iter().filter(|&&it| replicas.contains(&it) || also_holds(it, own)).count() > voters.len() / 2
+        })
+    }
 }
 
 impl Observer {
     /// Adds to the ledger what the node may commit now, if it leads.
     pub(super) fn count_replicas(&mut self, id: u64) -> Checked {
         let (node, committed) = (&self.nodes[&id], self.ledger.last_index());
-        if !node.leads() {
+        if !node.leads() || self.only_outcomes {
             return Ok(());
         }
         let (log, term) = (&node.disk.written, node.view.term);
@@ -96,7 +106,10 @@ impl Observer {
         }
         for entry in (committed + 1..=last).filter_map(|index| log.entry(index)) {
             if !entry.data.is_empty() && !self.ledger.proposed.contains(&(entry.index, entry.term)) {
-                let details = format!("no leader accepted this committed entry, or it is committed twice: {entry:?}");
+                let details = format!(
+                    "no leader accepted this committed entry, or it is committed twice: {}",
+                    words::entry(entry)
+                );
                 return Err(Broken::safety("D-PROPOSAL", details));
             }
             self.ledger.push(entry);
@@ -110,7 +123,7 @@ impl Observer {
         if index <= node.view.commit {
             return Ok(());
         }
-        if index <= committed && node.disk.written.holds(index, self.ledger.entry(index).term) {
+        if self.only_outcomes || index <= committed && node.disk.written.holds(index, self.ledger.entry(index).term) {
             self.node(id).view.commit = index;
             return Ok(());
         }
@@ -122,6 +135,15 @@ impl Observer {
                 ("D-COMMIT", format!("its entry there has term {own}, and the committed one has term {term}"))
             }
             Some(_) if !node.leads() => ("D-COMMIT", format!("no leader has committed more than index {committed}")),
+            Some(_) if node.could_commit(index, |voter, at| node.late_acknowledged.get(&voter) >= Some(&at)) => {
+                let details = format!("{claim}, which has a majority only with acknowledgements of earlier terms");
+                return Err(Broken::safety("R-COMMIT-QUORUM", details).rule("raft-125"));
+            }
+            Some(_) if node.could_commit(index, |voter, _| voter == id) => {
+                let details =
+                    format!("{claim}, which has a majority only with its own entry, whose sync is incomplete");
+                return Err(Broken::safety("R-COMMIT-QUORUM", details).rule("raft-22"));
+            }
             Some(own) if node.is_on_majority(index) => (
                 "R-COMMIT-TERM",
                 format!("that entry has term {own}, and no entry of its term {term} is on a majority"),
@@ -141,14 +163,20 @@ impl Observer {
 
     /// A client has asked the node for a read.
     pub(crate) fn read_requested(&mut self, id: u64, context: &Bytes) {
+        self.reads.insert((id, context.clone()));
         self.rules.reads.asked(id, context.escape_ascii().to_string(), None);
     }
 
     pub(crate) fn read_ready(&mut self, id: u64, context: &Bytes, index: u64) -> Checked {
         let read = context.escape_ascii().to_string();
-        if index > self.ledger.last_index() {
+        if !self.reads.contains(&(id, context.clone())) {
+            let details = format!("node {id} returned a read index for read {read}, which it was never asked for");
+            return self.record(Broken::contract("R-READ", details).rule("raft-132"));
+        }
+        if index > self.ledger.last_index() && !self.only_outcomes {
             let details = format!("node {id} returned read index {index} for read {read}, which is not committed");
-            return Err(Broken::safety("D-COMMIT", details));
+            // The read waits until that index is applied, so it is not stale.
+            self.record(Broken::contract("D-COMMIT", details).rule("raft-132"))?;
         }
         self.rules.reads.answered(id, &read, index).map_err(|details| Broken::safety("R-READ", details))
     }

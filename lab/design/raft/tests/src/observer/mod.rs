@@ -3,20 +3,24 @@
 //! The observer never sees a node's fields. A node's term, vote and log are what it has written. It leads once it
 //! creates an entry or sends a message that only a leader sends. Its commit index is the highest that it has applied,
 //! written or sent. `docs/lab/design/raft-tests.md` lists the invariants.
+//!
+//! A check returns an error only if the observer cannot follow the run any further. It records every other breach.
 
 mod commit;
 mod messages;
 mod rules;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use design_harness::sim_kit::view::{PeerKey, PeerRole, PeerView};
 use design_harness::{Broken, Checked};
 use raft_interface::eraftpb::{Entry, Snapshot};
-use raft_interface::{Stored, Write};
+use raft_interface::{Bytes, Stored, Write};
 
 use crate::disk::{Disk, position};
 use crate::machine::{Machine, conf_change};
+use crate::words;
 pub use commit::Ledger;
 
 /// What is known of one node.
@@ -31,6 +35,11 @@ pub struct Observed {
     pub acknowledged: BTreeMap<u64, u64>,
     /// The term and sender of each vote that it has received.
     votes: BTreeSet<(u64, u64)>,
+    /// The acknowledgements and votes of earlier terms that have arrived in its current term.
+    late_acknowledged: BTreeMap<u64, u64>,
+    late_votes: BTreeSet<u64>,
+    /// Its term after the last message from each node, which is the term of its response.
+    response_terms: BTreeMap<u64, u64>,
     /// The term and sender of each request that it has received from a candidate with an up-to-date log.
     eligible: BTreeSet<(u64, u64)>,
     /// Its voters when it last started an election.
@@ -49,6 +58,9 @@ impl Observed {
             disk: Disk::new(stored),
             acknowledged: BTreeMap::new(),
             votes: BTreeSet::new(),
+            late_acknowledged: BTreeMap::new(),
+            late_votes: BTreeSet::new(),
+            response_terms: BTreeMap::new(),
             eligible: BTreeSet::new(),
             electorate: machine.voters.clone(),
             has_campaigned: false,
@@ -57,6 +69,22 @@ impl Observed {
         };
         node.mirror(Some(0));
         node
+    }
+
+    fn write(&mut self, write: Write) -> Checked {
+        let (id, term) = (self.view.peer, self.view.term);
+        let changed = write.snapshot.as_ref().map(|_| 0).or(write.entries.first().map(|entry| entry.index));
+        let is_outdated = write.snapshot.as_ref().is_some_and(|snapshot| position(snapshot).0 < self.view.truncated);
+        let rule = if is_outdated { "raft-75" } else { "raft-16" };
+        self.disk
+            .write(write)
+            .map_err(|what| Broken::contract("D-DISK", format!("node {id} wrote {what}")).rule(rule))?;
+        self.mirror(changed);
+        if self.view.term != term {
+            (self.view.role, self.view.leader) = (PeerRole::Follower, 0);
+            (self.acknowledged, self.late_acknowledged, self.late_votes) = Default::default();
+        }
+        Ok(())
     }
 
     /// Whether the node has led its current term since it started. A leader that steps down shows no sign of it.
@@ -69,17 +97,6 @@ impl Observed {
         let is_change = |&index: &u64| self.disk.written.entry(index).and_then(conf_change).is_some();
         (self.machine.index + 1..=self.view.last).filter(is_change).collect()
     }
-
-    fn check_campaign(&self) -> Checked {
-        let (id, voters) = (self.view.peer, &self.machine.voters);
-        let reason = match self.pending_conf_changes()[..] {
-            _ if !self.electorate.contains(&id) && !voters.contains(&id) => format!("its voters are {voters:?}"),
-            [index] if index <= self.view.commit => format!("has not applied the committed conf change {index}"),
-            [first, second, ..] => format!("has applied neither of the conf changes at {first} and {second}"),
-            _ => return Ok(()),
-        };
-        Err(Broken::safety("R-CONF-CAMPAIGN", format!("node {id} started an election, but {reason}")))
-    }
 }
 
 /// The observer of one group.
@@ -90,13 +107,35 @@ pub struct Observer {
     pub ledger: Ledger,
     /// The leader of each term.
     pub leaders: BTreeMap<u64, u64>,
+    /// Whether to judge only what nodes apply and read. An entry is then committed when a node first applies it.
+    pub(crate) only_outcomes: bool,
+    /// The breaches that the cluster has yet to pass to the world.
+    pub(crate) recorded: Vec<Broken>,
+    /// By voter and term.
+    sent_votes: BTreeMap<(u64, u64), u64>,
+    /// The node and context of each read.
+    reads: BTreeSet<(u64, Bytes)>,
     rules: rules::Rules,
 }
 
 impl Observer {
     pub(crate) fn new(voters: &[u64]) -> Self {
-        let ledger = Ledger::new(voters);
-        Self { nodes: BTreeMap::new(), ledger, leaders: BTreeMap::new(), rules: rules::Rules::default() }
+        Self {
+            nodes: BTreeMap::new(),
+            ledger: Ledger::new(voters),
+            leaders: BTreeMap::new(),
+            only_outcomes: false,
+            recorded: Vec::new(),
+            sent_votes: BTreeMap::new(),
+            reads: BTreeSet::new(),
+            rules: rules::Rules::default(),
+        }
+    }
+
+    /// Ends a check with a breach after which the run continues.
+    fn record(&mut self, broken: Broken) -> Checked {
+        self.recorded.push(broken);
+        Ok(())
     }
 
     pub(crate) fn node(&mut self, id: u64) -> &mut Observed {
@@ -124,6 +163,9 @@ impl Observer {
     }
 
     pub(crate) fn wrote(&mut self, id: u64, write: Write) -> Checked {
+        if self.only_outcomes {
+            return self.node(id).write(write);
+        }
         if let Some(snapshot) = &write.snapshot {
             self.ledger.check_snapshot(id, "wrote", snapshot)?;
         }
@@ -137,18 +179,15 @@ impl Observer {
             );
             return Err(Broken::safety("R-TRUNCATE", details));
         }
-        let changed = write.snapshot.as_ref().map(|_| 0).or(write.entries.first().map(|entry| entry.index));
-        node.disk.write(write).map_err(|what| Broken::contract("D-DISK", format!("node {id} wrote {what}")))?;
-        node.mirror(changed);
+        node.write(write)?;
         let now = node.disk.written.0.hard_state;
-        if now.term != before.term {
-            (node.view.role, node.view.leader) = (PeerRole::Follower, 0);
-            node.acknowledged.clear();
-        } else if before.vote != 0 && now.vote != before.vote {
-            let details =
-                format!("node {id} changed its vote in term {} from {} to {}", now.term, before.vote, now.vote);
-            return Err(Broken::safety("R-VOTE", details));
+        if let Some((rule, what)) = node.disk.written.inconsistency() {
+            self.record(Broken::contract("D-DISK", format!("node {id} wrote {what}")).rule(rule))?;
         }
+        if now.term == before.term && before.vote != 0 && now.vote != before.vote {
+            self.changed_vote(id, before.vote)?;
+        }
+        let node = self.node(id);
         if now.vote == id && (before.term, before.vote) != (now.term, id) {
             (node.view.role, node.has_campaigned) = (PeerRole::Candidate, true);
             node.electorate = node.machine.voters.clone();
@@ -169,15 +208,23 @@ impl Observer {
     }
 
     pub(crate) fn applied(&mut self, id: u64, entry: &Entry) -> Checked {
+        self.apply_skipped_empty_entries(id, entry.index)?;
         let (index, before) = (entry.index, self.nodes[&id].machine.index);
         if index != before + 1 {
             let details = format!("node {id} applied index {index}, but its state machine is at index {before}");
             return Err(Broken::safety("R-APPLY-SAME", details));
         }
+        if self.only_outcomes && index > self.ledger.last_index() {
+            self.ledger.push(entry);
+        }
         self.claims_commit(id, index, "applied")?;
         let committed = self.ledger.entry(index);
         if entry != committed {
-            let details = format!("node {id} applied {entry:?}\nbut the committed entry is {committed:?}");
+            let details = format!(
+                "node {id} applied {}\nbut the committed one is {}",
+                words::entry(entry),
+                words::entry(committed)
+            );
             return Err(Broken::safety("R-APPLY-SAME", details));
         }
         self.node(id).machine.apply(entry);
@@ -185,53 +232,49 @@ impl Observer {
         self.count_replicas(id)
     }
 
+    /// Skipping an empty entry loses nothing, but a read may wait for its index.
+    fn apply_skipped_empty_entries(&mut self, id: u64, end: u64) -> Checked {
+        let node = &self.nodes[&id];
+        let empty = |index| node.disk.written.entry(index).filter(|entry| entry.data.is_empty()).cloned();
+        for entry in (node.machine.index + 1..end).map(empty).collect::<Option<Vec<_>>>().unwrap_or_default() {
+            self.record(Broken::stuck("L-APPLY", format!("node {id} never applied the empty entry {}", entry.index)))?;
+            self.applied(id, &entry)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn restored(&mut self, id: u64, snapshot: &Snapshot) -> Checked {
         self.ledger.check_snapshot(id, "restored", snapshot)?;
+        let must_be_written = !self.only_outcomes;
         let (node, index) = (self.node(id), position(snapshot).0);
         let applied = node.machine.index;
         if index < applied {
             let details = format!("node {id} restored a snapshot at index {index} after it applied index {applied}");
             return Err(Broken::safety("R-MONO", details));
         }
-        if node.disk.written.snapshot_index() < index {
+        if must_be_written && !node.disk.written.holds(index, position(snapshot).1) {
             let details = format!("node {id} restored a snapshot at index {index} that it has not written");
-            return Err(Broken::contract("D-SNAPSHOT", details));
+            return Err(Broken::contract("D-SNAPSHOT", details).rule("raft-86"));
         }
         node.machine = Machine::from_snapshot(snapshot);
+        if node.disk.written.snapshot_index() < index {
+            let details = format!("node {id} restored a snapshot of its log at index {index}, and did not write it");
+            self.record(Broken::contract("D-SNAPSHOT", details).rule("raft-82"))?;
+        }
         self.claims_commit(id, index, "restored a snapshot at")
     }
 
     /// Checks the node's state at the end of a call.
     pub(crate) fn returned(&mut self, id: u64) -> Checked {
-        self.claims_commit(id, self.nodes[&id].disk.written.0.hard_state.commit, "wrote the commit")?;
-        let node = self.node(id);
-        if std::mem::take(&mut node.has_campaigned) {
-            node.check_campaign()?;
+        if !self.only_outcomes {
+            self.claims_commit(id, self.nodes[&id].disk.written.0.hard_state.commit, "wrote the commit")?;
         }
+        if std::mem::take(&mut self.node(id).has_campaigned) {
+            self.check_campaign(id)?;
+        }
+        let node = self.node(id);
         node.view.applied = node.machine.index;
-        self.rules.check(id, &self.nodes)
-    }
-
-    fn acts_as_leader(&mut self, id: u64) -> Checked {
-        let node = self.node(id);
-        if node.leads() {
-            return Ok(());
-        }
-        let term = node.view.term;
-        let granted = node.votes.iter().filter(|vote| vote.0 == term).map(|vote| vote.1);
-        let votes: Vec<u64> = granted.chain((node.view.vote == id).then_some(id)).collect();
-        let elects = |voters: &[u64]| voters.iter().filter(|voter| votes.contains(voter)).count() > voters.len() / 2;
-        if !elects(&node.electorate) && !elects(&node.machine.voters) {
-            let details = format!(
-                "node {id} acts as the leader of term {term}, with votes in that term from {votes:?} of the voters \
-                 {:?}\n(its own vote counts once it is written, the others once they have arrived)",
-                node.machine.voters
-            );
-            return Err(Broken::safety("R-VOTE-QUORUM", details));
-        }
-        (node.view.role, node.view.leader) = (PeerRole::Leader, id);
-        self.leaders.insert(term, id);
-        Ok(())
+        self.rules.check(id, &self.nodes, self.only_outcomes)
     }
 }
 

@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 
 use design_harness::sim_kit::view::PeerView;
 use design_harness::{Broken, Checked};
-use raft_interface::eraftpb::{EntryType, Message};
+use raft_interface::eraftpb::EntryType;
 use raft_rules::{
     CommitSame, ElectionSafety, Entry, LeaderAppendOnly, LeaderCompleteness, LogMatching, Look, Monotone, Node,
-    Numbers, OneChange, OneVote, ReadsAreFresh, Rule, Said, Voters,
+    Numbers, OneChange, ReadsAreFresh, Rule, Voters,
 };
 
 use super::Observed;
 use crate::disk::position;
 use crate::machine::digest;
 
-/// The rules that hold even though the observer may learn a commit index late. `commit.rs` checks the others.
+/// The rules that hold even though the observer may learn a commit index late. `commit` and `votes` check the others.
 #[derive(Default)]
 pub struct Rules {
-    vote: OneVote,
     election: ElectionSafety,
     monotone: Monotone,
     log_matching: LogMatching,
@@ -31,25 +30,24 @@ fn check<R: Rule>(rule: &mut R, seen: &Seen) -> Checked {
 }
 
 impl Rules {
-    pub fn hear(&mut self, id: u64, message: &Message) -> Checked {
-        self.vote.hear(&Said::with(id, message)).map_err(|details| Broken::safety(OneVote::ID, details))
-    }
-
     /// Forgets who led each term, and which entries it created.
     pub fn forget_terms(&mut self) {
         (self.election, self.log_matching) = Default::default();
     }
 
-    pub fn check(&mut self, id: u64, nodes: &BTreeMap<u64, Observed>) -> Checked {
+    pub fn check(&mut self, id: u64, nodes: &BTreeMap<u64, Observed>, only_outcomes: bool) -> Checked {
         let seen = &Seen { node: &nodes[&id], nodes };
+        check(&mut self.reads, seen)?;
+        if only_outcomes {
+            return Ok(());
+        }
         check(&mut self.election, seen)?;
         check(&mut self.monotone, seen)?;
         check(&mut LeaderAppendOnly, seen)?;
         check(&mut OneChange, seen)?;
         check(&mut self.log_matching, seen)?;
         check(&mut self.commit_same, seen)?;
-        check(&mut self.completeness, seen)?;
-        check(&mut self.reads, seen)
+        check(&mut self.completeness, seen)
     }
 }
 

@@ -5,7 +5,7 @@ use design_harness::sim_kit::view::PeerRole;
 use raft_interface::eraftpb::Message;
 use raft_interface::eraftpb::MessageType::{self, *};
 
-use super::{is_voter, leading};
+use super::{is_voter, leading, terms};
 use crate::script::{NODE, Peer, SOON, Script, is_campaign, vote_request};
 
 /// A leader that has the committed entries, the node's entries up to `shared`, and `added` others. It has won the
@@ -39,18 +39,25 @@ pub fn stays(script: &mut Script, kind: MessageType) -> Checked {
     for request in requests.iter().flat_map(|request| [request; 5]).cloned() {
         match kind {
             MsgHeartbeat => script.beat(request)?,
-            _ => script
-                .ask(request, MsgAppendResponse, "respond in its leader's term", |sent| sent.term == leader.term)?,
+            _ => script.ask(request, MsgAppendResponse, "raft-56", "respond in its leader's term", |sent| {
+                sent.term == leader.term
+            })?,
         }
-        script.forbid("not campaign while it has a leader", 5, |sent| is_campaign(sent) && sent.term > leader.term)?;
+        script.forbid("raft-29", "not campaign while it has a leader", 5, |sent| {
+            is_campaign(sent) && sent.term > leader.term
+        })?;
     }
     if was_candidate {
-        script.ask_vote(vote_request(2, leader.term, 99, 10), false, "in a term in which it was a candidate")?;
+        script.ask_vote(vote_request(2, leader.term, 9999, 10), false, "in a term in which it was a candidate")?;
     }
     if script.milestone >= 7 && is_voter(script) {
         let context = script.cluster.read(NODE)?;
         let is_forwarded = |sent: &Message| sent.msg_type() == MsgReadIndex && sent.entries[0].data == context;
-        script.expect("forward a read to its new leader", SOON, |sent| is_forwarded(sent) && sent.to == leader.id)?;
+        script.tolerate(|script| {
+            script.expect("raft-116", "forward a read to its new leader", SOON, |sent| {
+                is_forwarded(sent) && sent.to == leader.id
+            })
+        })?;
     }
     Ok(())
 }
@@ -71,20 +78,24 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
         let append = leader.append(index, last, commit);
         if choice == 0 && script.milestone >= 3 {
             script.restart()?;
-        } else if choice == 1 && script.milestone >= 4 {
+        } else if choice == 1 && script.uses(4) {
             script.cluster.compact(NODE)?;
-        } else if choice <= 3 && script.milestone >= 4 && index > 0 && script.cluster.voters().contains(&NODE) {
+        } else if choice <= 3 && script.uses(4) && index > 0 && script.cluster.voters().contains(&NODE) {
             known = known.max(index);
             let allowed = Vec::from_iter(applied.max(index)..=known);
             script.replicate(script.snapshot(&leader, index), &allowed, "(its commit index) for a snapshot")?;
-            script.expect_applied(index, "as the index of a snapshot")?;
+            script.expect_applied("raft-82", index, "as the index of a snapshot")?;
         } else if choice == 4 {
             script.beat(leader.heartbeat(0))?;
         } else if log.holds(index, append.log_term) {
             let allowed = Vec::from_iter([last].into_iter().chain(applied.max(index + 1)..=known));
             script.replicate(append, &allowed, "for entries that match its log")?;
             if index >= known {
-                script.expect_applied(commit.min(last), "as the leader's commit index, within the message")?;
+                script.expect_applied(
+                    "raft-59",
+                    commit.min(last),
+                    "as the leader's commit index, within the message",
+                )?;
             }
             known = known.max(commit.min(last));
         } else {
@@ -96,7 +107,20 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
     let index = (0..=end).rfind(|&at| script.node().disk.written.holds(at, leader.append(at, at, 0).log_term));
     script.replicate(leader.append(index.unwrap_or(0), end, known), &[end], "for the rest of the log")?;
     script.beat(leader.heartbeat(end))?;
-    script.expect_applied(end, "as a heartbeat's commit index")
+    script.expect_applied("raft-61", end, "as a heartbeat's commit index")
+}
+
+/// R-VOTE-LOG fails if a rejection or a snapshot makes the node forget entries that it has acknowledged.
+pub fn keeps_its_log(script: &mut Script, kind: MessageType) -> Checked {
+    let last = script.node().view.last;
+    let leader = successor(script, last - 1, 1);
+    let index = script.cluster.observer.ledger.last_index().max(last - 1);
+    script.commit(&leader, index);
+    let is_snapshot = kind == MsgSnapshot && is_voter(script);
+    script.send(if is_snapshot { script.snapshot(&leader, index) } else { leader.append(last, last, 0) });
+    script.idle(SOON)?;
+    terms::votes(script)?;
+    is_overtaken(script, 0, MsgAppend)
 }
 
 /// One message replaces or commits all that the node has pending.
@@ -107,7 +131,7 @@ pub fn is_overtaken(script: &mut Script, shared: u64, kind: MessageType) -> Chec
     let is_snapshot = kind == MsgSnapshot && is_voter(script);
     let request = if is_snapshot { script.snapshot(&leader, end) } else { leader.append(end - 1, end, end) };
     script.replicate(request, &[end], "for its new leader")?;
-    script.expect_applied(end, "as the leader's commit index")
+    script.expect_applied("raft-59", end, "as the leader's commit index")
 }
 
 /// The node may keep the read until it leads again, but not the index that it had when the read arrived.
@@ -118,5 +142,5 @@ pub fn reads_nothing_stale(script: &mut Script) -> Checked {
     script.replicate(leader.append(last, last + 1, last + 1), &[last + 1], "for a new entry")?;
     leading::serves(script)?;
     let is_fresh = script.cluster.read_indexes.get(&context).is_none_or(|&index| index > last);
-    script.require(&format!("drop the first read, or give it an index above {last}"), is_fresh)
+    script.require("raft-111", &format!("drop the first read, or give it an index above {last}"), is_fresh)
 }

@@ -5,7 +5,7 @@ use raft_interface::ELECTION_TICKS;
 use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 
-use super::{leads, propose_slowly};
+use super::{leads, propose_slowly, supporters};
 use crate::cluster::TICK;
 use crate::script::{NODE, SOON, Script, TIMEOUT, message, read_request};
 
@@ -15,33 +15,42 @@ fn transfers(script: &Script) -> bool {
 
 pub fn takes_requests(script: &mut Script) -> Checked {
     let (accepts, milestone) = (leads(script) && !transfers(script), script.milestone);
-    if milestone >= 4 {
+    if script.uses(4) {
         (0..2).try_for_each(|_| script.cluster.compact(NODE))?;
     }
-    if milestone >= 5 && !transfers(script) {
+    if script.uses(5) && !transfers(script) {
         for target in [NODE, 0, u64::MAX].into_iter().chain((!accepts).then_some(3)) {
             script.cluster.transfer_leader(NODE, target)?;
             let accepted = script.cluster.propose(NODE)?;
-            script.require(&format!("start no transfer to node {target}"), accepted.is_some() == accepts)?;
+            script.require("raft-88", &format!("start no transfer to node {target}"), accepted.is_some() == accepts)?;
         }
     }
     let accepted = script.cluster.propose(NODE)?;
-    script.require("accept a proposal exactly if it leads and makes no transfer", accepted.is_some() == accepts)?;
-    if milestone >= 6 && !(accepts && script.node().pending_conf_changes().is_empty()) {
+    script.require(
+        if transfers(script) { "raft-89" } else { "raft-51" },
+        "accept a proposal exactly if it leads and makes no transfer",
+        accepted.is_some() == accepts,
+    )?;
+    if script.uses(6) && !(accepts && script.node().pending_conf_changes().is_empty()) {
         for (kind, id) in [(AddNode, 9), (RemoveNode, 3)] {
             let accepted = script.cluster.propose_conf_change(NODE, kind, id)?;
-            script.require("reject a conf change if it rejects proposals, or has one pending", accepted.is_none())?;
+            script.require(
+                "raft-89",
+                "reject a conf change if it rejects proposals, or has one pending",
+                accepted.is_none(),
+            )?;
         }
     }
     if milestone >= 7
         && leads(script)
         && script.node().disk.written.term_at(script.node().view.commit) == Some(script.term)
     {
-        reads(script, &[2, 3])?;
+        reads(script, &script.majority())?;
     } else if milestone >= 7 && !leads(script) {
         [0, script.node().view.term].into_iter().for_each(|term| script.send(read_request(3, term, "misdirected")));
         let is_reaction = |sent: &Message| sent.entries.first().is_some_and(|entry| entry.data == "misdirected");
-        script.forbid("ignore MsgReadIndex unless it leads", SOON, is_reaction)?;
+        script
+            .tolerate(|script| script.forbid("raft-119", "ignore MsgReadIndex unless it leads", SOON, is_reaction))?;
     }
     Ok(())
 }
@@ -55,25 +64,26 @@ fn quorum(script: &mut Script) -> Vec<u64> {
 
 /// Nodes that were removed, or are not added yet.
 fn outsiders(script: &Script) -> Vec<u64> {
-    (3..=5).filter(|id| script.milestone >= 6 && !script.peers().contains(id)).collect()
+    (3..=5).filter(|id| script.uses(6) && !script.peers().contains(id)).collect()
 }
 
 pub fn serves(script: &mut Script) -> Checked {
     if !script.cluster.voters().contains(&NODE) {
         let accepted = script.cluster.propose(NODE)?;
-        return script.require("reject proposals after its removal", accepted.is_none());
+        return script.require("raft-106", "reject proposals after its removal", accepted.is_none());
     } else if transfers(script) {
         script.idle(TIMEOUT)?;
+        script.expect_aborted_transfer()?;
     } else if !leads(script) {
         wins(script)?;
     }
     if script.milestone >= 2 {
         commits(script)?;
     }
-    if script.milestone >= 4 {
+    if script.uses(4) {
         script.cluster.compact(NODE)?;
     }
-    if script.milestone >= 6 {
+    if script.uses(6) {
         let last = script.peers().into_iter().fold(0, u64::max);
         for (kind, id) in [(RemoveNode, last), (AddNode, last + 10)] {
             let index = script.cluster.must_change(NODE, kind, id)?;
@@ -84,7 +94,7 @@ pub fn serves(script: &mut Script) -> Checked {
         let quorum = quorum(script);
         reads(script, &quorum)?;
     }
-    if script.milestone >= 5 { aborts_a_transfer(script) } else { Ok(()) }
+    if script.uses(5) { aborts_a_transfer(script) } else { Ok(()) }
 }
 
 /// R-VOTE-QUORUM fails if the node leads before the last vote.
@@ -92,8 +102,12 @@ fn wins(script: &mut Script) -> Checked {
     let (term, peers, quorum) = (script.await_campaign(2)?, script.peers(), quorum(script));
     for &peer in &peers[1..] {
         let is_request = |sent: &Message| (sent.msg_type(), sent.to, sent.term) == (MsgRequestVote, peer, term);
-        let request = script.expect(&format!("ask node {peer} for its vote too"), SOON, is_request)?;
-        script.require("leave the context empty in an election after a timeout", request.context.is_empty())?;
+        let request = script.expect("raft-31", &format!("ask node {peer} for its vote too"), SOON, is_request)?;
+        script.check(
+            "raft-96",
+            "leave the context empty in an election after a timeout",
+            request.context.is_empty(),
+        )?;
     }
     quorum[1..].iter().chain(&outsiders(script)).for_each(|&id| script.send(message(MsgRequestVoteResponse, id, term)));
     script.idle(1)?;
@@ -101,13 +115,17 @@ fn wins(script: &mut Script) -> Checked {
     script.grant(&quorum[..1])?;
     let has_empty =
         script.poll(1, |script| (script.node().disk.written.entry(empty.index) == Some(&empty)).then_some(()))?;
-    script.require("append an empty entry when it becomes the leader", has_empty.is_some() || script.milestone < 2)
+    script.check(
+        "raft-50",
+        "append an empty entry when it becomes the leader",
+        has_empty.is_some() || script.milestone < 2,
+    )
 }
 
 /// R-COMMIT-QUORUM fails if the node commits before the last acknowledgement, or before its own sync.
 fn commits(script: &mut Script) -> Checked {
     // A pending conf change may remove any other peer.
-    let quorum = if script.node().pending_conf_changes().is_empty() { quorum(script) } else { vec![2, 3] };
+    let quorum = if script.node().pending_conf_changes().is_empty() { quorum(script) } else { supporters(script) };
     let index = propose_slowly(script)?;
     script.acknowledge(quorum[0], index)?;
     // Delayed responses take nothing back.
@@ -127,6 +145,7 @@ fn reads(script: &mut Script, quorum: &[u64]) -> Checked {
     }
     script.idle(1)?;
     script.require(
+        "raft-114",
         "not confirm a read with a minority, an earlier term or a node outside the group",
         !is_ready(script),
     )?;
@@ -135,7 +154,7 @@ fn reads(script: &mut Script, quorum: &[u64]) -> Checked {
             script.echo(quorum, 1)?;
         }
     }
-    script.require("serve a read when a majority responds to its heartbeats", is_ready(script))
+    script.require("raft-121", "serve a read when a majority responds to its heartbeats", is_ready(script))
 }
 
 fn aborts_a_transfer(script: &mut Script) -> Checked {
@@ -145,17 +164,16 @@ fn aborts_a_transfer(script: &mut Script) -> Checked {
     script.transfer(2)?;
     let started = script.cluster.world.now();
     let must = "send MsgTimeoutNow at once to a target that has its whole log";
-    script.expect(must, 2, |sent| sent.msg_type() == MsgTimeoutNow && sent.to == 2)?;
+    script.tolerate(|script| {
+        script.expect("raft-91", must, 2, |sent| sent.msg_type() == MsgTimeoutNow && sent.to == 2)
+    })?;
     script.is_quiet = false;
-    for (ticks, accepts) in [(ELECTION_TICKS - 1, false), (TIMEOUT, true)] {
-        while script.cluster.world.now() < started + ticks * TICK {
-            script.step()?;
-        }
-        let accepted = script.cluster.propose(NODE)?;
-        script.require(
-            "reject proposals for 10 to 20 ticks, and then abort the transfer",
-            accepted.is_some() == accepts,
-        )?;
-    }
-    Ok(())
+    let wait = |script: &mut Script, ticks: u64| {
+        script.poll(ticks, |script| (script.cluster.world.now() >= started + ticks * TICK).then_some(()))
+    };
+    wait(script, ELECTION_TICKS - 1)?;
+    let accepted = script.cluster.propose(NODE)?;
+    script.check("raft-89", "reject proposals for at least 10 ticks of a transfer", accepted.is_none())?;
+    wait(script, TIMEOUT)?;
+    script.expect_aborted_transfer()
 }

@@ -2,7 +2,9 @@
 //!
 //! A case brings the node into one of the [`PHASES`], and runs one of the [`CHECKS`]. The node must then lead and
 //! serve every kind of request, which shows any state that the phase has left behind. Both tables give the first
-//! milestone of each row. Nodes 2 and 3 are voters throughout.
+//! milestone of each row. A group starts with four to six voters, of which nodes 2, 3 and 6 stay.
+//!
+//! The cases that are new in a milestone then run again with large inputs.
 
 mod following;
 mod leading;
@@ -16,29 +18,34 @@ use raft_interface::eraftpb::{Message, MessageType::*};
 
 use crate::cluster::{Event, TICK};
 use crate::script::{NODE, Peer, SOON, Script, message, vote_request};
-use crate::{catching, reseed, words};
+use crate::size::Size;
+use crate::{basic, catching, words};
 
 type Row = (u64, &'static str, fn(&mut Script) -> Checked);
 
 const PHASES: &[Row] = &[
     (1, "a follower", |_| Ok(())),
     (1, "a candidate", |script| script.await_campaign(2).map(drop)),
-    (1, "a new leader", |script| script.elect(&[2, 3])),
+    (1, "a new leader", |script| script.elect(&supporters(script))),
     (1, "a follower that has voted in a very high term", |script| {
-        script.ask_vote(vote_request(2, 4_000_000_000, 6, 10), true, "in a new term")?;
-        script.ask_vote(vote_request(2, 8_000_000_000, 6, 10), true, "in a new term")
+        script.ask_vote(vote_request(2, 4_000_000_000, at(script, 6), 10), true, "in a new term")?;
+        script.ask_vote(vote_request(2, 8_000_000_000, at(script, 6), 10), true, "in a new term")
     }),
     (2, "a leader with an uncommitted entry", lead),
     (2, "a leader with a sync in progress", |script| lead(script).and_then(|()| propose_slowly(script).map(drop))),
-    (2, "a follower with a sync in progress", |script| receive_slowly(script, first_leader().append(6, 9, 2))),
+    (2, "a follower with a sync in progress", |script| {
+        receive_slowly(script, first_leader(script).append(at(script, 6), at(script, 9), 2))
+    }),
     (3, "a restarted follower", |script| script.restart()),
     (3, "a restarted leader", |script| lead(script).and_then(|()| script.restart())),
-    (4, "a follower with only a snapshot", |script| install(script, first_leader())),
-    (4, "restarted with only a snapshot", |script| install(script, first_leader()).and_then(|()| script.restart())),
+    (4, "a follower with only a snapshot", |script| install(script, first_leader(script))),
+    (4, "restarted with only a snapshot", |script| {
+        install(script, first_leader(script)).and_then(|()| script.restart())
+    }),
     (4, "a leader that sends a snapshot", send_snapshot),
     (5, "a leader in a transfer", |script| lead(script).and_then(|()| script.transfer(3))),
     (5, "a candidate in a transfer", |script| {
-        script.ask(message(MsgTimeoutNow, 2, 10), MsgRequestVote, "campaign at once", |_| true)
+        script.ask(message(MsgTimeoutNow, 2, 10), MsgRequestVote, "raft-93", "campaign at once", |_| true)
     }),
     (6, "a leader that adds a voter", |script| {
         lead(script)?;
@@ -46,15 +53,16 @@ const PHASES: &[Row] = &[
         script.cluster.must_change(NODE, AddNode, 5).map(drop)
     }),
     (6, "a follower with an uncommitted conf change", |script| {
-        script.replicate(first_leader().changing(7, RemoveNode, 4).append(6, 8, 2), &[8], "for new entries")
+        let leader = first_leader(script).changing(at(script, 7), RemoveNode, 4);
+        script.replicate(leader.append(at(script, 6), at(script, 8), 2), &[at(script, 8)], "for new entries")
     }),
     (6, "a follower with other voters from a snapshot", |script| {
-        install(script, first_leader().changing(7, RemoveNode, 4).changing(8, AddNode, 5))
+        install(script, first_leader(script).changing(at(script, 7), RemoveNode, 4).changing(at(script, 8), AddNode, 5))
     }),
     (6, "a leader that has removed itself", |script| {
         lead(script)?;
         let index = script.cluster.must_change(NODE, RemoveNode, NODE)?;
-        script.commit_with(&[2, 3], index).and_then(|()| script.idle(SOON))
+        script.commit_with(&supporters(script), index).and_then(|()| script.idle(SOON))
     }),
     (7, "a leader with a pending read", |script| lead(script).and_then(|()| script.cluster.read(NODE).map(drop))),
     (7, "a follower with a pending read", |script| script.cluster.read(NODE).map(drop)),
@@ -79,6 +87,10 @@ const CHECKS: &[Row] = &[
     (2, "loses its uncommitted entries", |script| following::is_overtaken(script, 0, MsgAppend)),
     (4, "loses its log to a snapshot", |script| following::is_overtaken(script, 0, MsgSnapshot)),
     (4, "gets a snapshot of its log", |script| following::is_overtaken(script, script.node().view.last, MsgSnapshot)),
+    (2, "rejects entries, and gets requests for its vote", |script| following::keeps_its_log(script, MsgAppend)),
+    (4, "gets a snapshot of a part of its log, and requests for its vote", |script| {
+        following::keeps_its_log(script, MsgSnapshot)
+    }),
     (2, "gets every kind of request", leading::takes_requests),
     (3, "restarts", |script| script.restart().and_then(|()| terms::votes(script))),
     (5, "gets MsgTimeoutNow", terms::times_out_now),
@@ -86,19 +98,27 @@ const CHECKS: &[Row] = &[
 ];
 
 pub fn run(world: &mut World<Event>, start: Start, milestone: u64, case: usize) -> Checked<bool> {
-    let rows = |table: &'static [Row]| table.iter().filter(move |row| row.0 <= milestone);
-    let mut cases = rows(PHASES).flat_map(|phase| rows(CHECKS).map(move |check| (phase, check)));
-    let Some(((_, phase, enter), (_, event, check))) = cases.nth(case) else { return Ok(false) };
-    reseed(world, world.rng(&format!("case {case} of milestone {milestone}")).next_u64());
-    let mut situation = format!("the test makes node {NODE} {phase}");
+    let rows = |table: &'static [Row]| table.iter().filter(move |row| basic::uses(milestone, row.0));
+    let small = rows(PHASES).flat_map(|phase| rows(CHECKS).map(move |check| (phase, check)));
+    // Milestone 1 has no log.
+    let large = small.clone().filter(|(phase, check)| phase.0.max(check.0).max(2) == milestone);
+    let (size, inputs) = match case.checked_sub(small.clone().count()) {
+        None => (Size::Small, ""),
+        Some(number) if number % 7 == 0 => (Size::Wide, "with a command of 2 MiB, "),
+        Some(_) => (Size::Long, "with a long log, "),
+    };
+    let Some(((_, phase, enter), (_, event, check))) = small.chain(large).nth(case) else { return Ok(false) };
+    world.reseed(world.rng(&format!("case {case} of milestone {milestone}")).next_u64());
+    let voters = &[1, 2, 3, 4, 6, 7][..[4, 4, 5, 6][(world.seed() % 4) as usize]];
+    let mut situation = format!("{inputs}the test makes node {NODE} {phase}");
     let outcome = catching(|| {
-        let script = &mut Script::new(world, start, &[1, 2, 3, 4])?;
-        script.milestone = milestone;
-        script.beat(first_leader().heartbeat(0))?;
+        let script = &mut Script::new(world, start, voters)?;
+        (script.milestone, script.cluster.size) = (milestone, size);
+        script.beat(first_leader(script).heartbeat(0))?;
         if milestone >= 2 {
-            script.commit(&first_leader(), 3);
-            script.replicate(first_leader().append(0, 6, 2), &[6], "for new entries")?;
-            script.expect_applied(2, "as the leader's commit index")?;
+            script.commit(&first_leader(script), 3);
+            script.replicate(first_leader(script).append(0, at(script, 6), 2), &[at(script, 6)], "for new entries")?;
+            script.expect_applied("raft-59", 2, "as the leader's commit index")?;
         }
         enter(script)?;
         situation += &format!("; it then {event}");
@@ -109,8 +129,18 @@ pub fn run(world: &mut World<Event>, start: Start, milestone: u64, case: usize) 
     outcome.map(|()| true).map_err(|broken| words::explain(broken, &situation))
 }
 
-fn first_leader() -> Peer {
-    Peer::new(2, 10, &[3, 3, 7, 7, 10, 10, 10, 10, 10])
+fn first_leader(script: &Script) -> Peer {
+    Peer::new(2, 10, &[3, 3, 7, 7, 10, 10, 10, 10, 10]).padded(5, script.cluster.size)
+}
+
+/// An index of the first leader's log that comes after its padding.
+fn at(script: &Script, index: u64) -> u64 {
+    index + script.cluster.size.padding()
+}
+
+/// Peers that are a majority with the node, before and after any conf change of a phase.
+fn supporters(script: &Script) -> Vec<u64> {
+    script.peers().into_iter().filter(|peer| [2, 3, 6].contains(peer)).collect()
 }
 
 fn is_voter(script: &Script) -> bool {
@@ -122,8 +152,11 @@ fn leads(script: &Script) -> bool {
 }
 
 fn lead(script: &mut Script) -> Checked {
-    script.elect(&[2, 3])?;
-    script.commit_with(&[2, 3], 7)?;
+    script.elect(&supporters(script))?;
+    script.commit_with(&supporters(script), at(script, 7))?;
+    if script.cluster.size == Size::Long {
+        script.cluster.load(NODE)?;
+    }
     let index = script.cluster.must_propose(NODE)?;
     script.acknowledge(2, index)
 }
@@ -132,20 +165,22 @@ fn lead(script: &mut Script) -> Checked {
 fn send_snapshot(script: &mut Script) -> Checked {
     lead(script)?;
     script.cluster.compact(NODE)?;
+    script.require("raft-76", "compact its log", script.node().view.truncated > 0)?;
     let snapshot = script.poll(10 * SECOND / TICK, |script| {
         while let Some(append) = script.take(|sent| sent.msg_type() == MsgAppend && sent.to == 4 && sent.index > 0) {
             script.send(Message { reject: true, index: append.index, ..message(MsgAppendResponse, 4, script.term) });
         }
         script.take(|sent| sent.msg_type() == MsgSnapshot && sent.to == 4)
     })?;
-    script.require("send a snapshot to node 4, which needs compacted entries", snapshot.is_some())?;
+    script.require("raft-78", "send a snapshot to node 4, which needs compacted entries", snapshot.is_some())?;
     script.idle(SOON)
 }
 
 fn install(script: &mut Script, leader: Peer) -> Checked {
-    script.commit(&leader, 9);
-    script.replicate(script.snapshot(&leader, 9), &[9], "for a snapshot")?;
-    script.expect_applied(9, "by restoring the snapshot")
+    let index = at(script, 9);
+    script.commit(&leader, index);
+    script.replicate(script.snapshot(&leader, index), &[index], "for a snapshot")?;
+    script.expect_applied("raft-82", index, "by restoring the snapshot")
 }
 
 /// The syncs that start during `work` are still in progress when the next messages arrive.

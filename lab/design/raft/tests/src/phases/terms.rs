@@ -25,13 +25,13 @@ fn candidates(script: &Script) -> Vec<(u64, u64, bool)> {
 pub fn votes(script: &mut Script) -> Checked {
     let mut term = script.node().view.term;
     if script.node().view.vote != 0 {
-        script.ask_vote(vote_request(3, term, 99, term), false, "in a term in which it has voted")?;
+        script.ask_vote(vote_request(3, term, 9999, term), false, "in a term in which it has voted")?;
     }
     for (index, log_term, grant) in candidates(script) {
         term += 10;
         script.ask_vote(vote_request(3, term, index, log_term), grant, "after it compared the ends of the logs")?;
     }
-    script.ask_vote(vote_request(2, term, 99, term - 1), false, "to a second candidate of the term")
+    script.ask_vote(vote_request(2, term, 9999, term - 1), false, "to a second candidate of the term")
 }
 
 pub fn adopts(script: &mut Script, kind: MessageType) -> Checked {
@@ -41,23 +41,25 @@ pub fn adopts(script: &mut Script, kind: MessageType) -> Checked {
         ..message(kind, 3, term)
     };
     script.send(if kind == MsgReadIndex { read_request(3, term, "from a later term") } else { plain });
-    let must = format!("adopt term {term} from a {kind:?}, and tell it to a leader of an earlier term");
-    script.ask(message(MsgHeartbeat, 3, term - 1), MsgAppendResponse, &must, |sent| sent.term >= term)?;
+    script.send(message(MsgHeartbeat, 3, term - 1));
+    let has_adopted = script.poll(SOON, |script| (script.node().view.term >= term).then_some(()))?;
+    script.require("raft-6", &format!("adopt term {term} from a {kind:?}"), has_adopted.is_some())?;
+    script.depose(message(MsgHeartbeat, 3, term - 1))?;
     let view = &script.node().view;
-    script.require("clear its vote when it adopts a term", view.term > term || view.vote == 0)
+    script.check("raft-6", "clear its vote when it adopts a term", view.term > term || view.vote == 0)
 }
 
 /// One message of each type from a term before the node's. Each would have an effect in its term.
 fn earlier_messages(script: &Script) -> Vec<Message> {
     let (deposed, view) = (Peer::new(3, 7, &[3, 3, 7, 7, 7]), &script.node().view);
-    let mut messages = vec![deposed.heartbeat(0), vote_request(4, view.term - 1, 99, view.term - 2)];
+    let mut messages = vec![deposed.heartbeat(0), vote_request(4, view.term - 1, 9999, view.term - 2)];
     for peer in [2, 3] {
         messages.push(message(MsgRequestVoteResponse, peer, view.term - 1));
         messages.push(Message { index: view.last, ..message(MsgAppendResponse, peer, view.term - 1) });
     }
     messages.extend((script.milestone >= 2).then(|| deposed.append(4, 5, 3)));
-    messages.extend((script.milestone >= 4).then(|| script.snapshot(&deposed, 3)));
-    messages.extend((script.milestone >= 5).then(|| message(MsgTimeoutNow, 3, 7)));
+    messages.extend((script.uses(4)).then(|| script.snapshot(&deposed, 3)));
+    messages.extend((script.uses(5)).then(|| message(MsgTimeoutNow, 3, 7)));
     messages
 }
 
@@ -66,18 +68,24 @@ pub fn ignores_earlier_terms(script: &mut Script) -> Checked {
         let view = &script.node().view;
         (view.term, view.vote, view.commit, view.truncated, script.node().disk.written.term_at(5))
     };
-    let (before, term) = (state(script), script.node().view.term);
-    let (requests, others): (Vec<_>, Vec<_>) = earlier_messages(script).into_iter().partition(is_from_leader);
-    others.into_iter().for_each(|message| script.send(message));
-    script.forbid("ignore responses of an earlier term", 1, |sent| {
-        (sent.msg_type(), sent.to, sent.index) == (MsgAppendResponse, 2, 0)
-    })?;
-    for request in requests {
-        let must = "tell a deposed leader its term, with index 0 and without `reject`";
-        script
-            .ask(request, MsgAppendResponse, must, |sent| (sent.term, sent.index, sent.reject) == (term, 0, false))?;
+    let before = state(script);
+    for stale in earlier_messages(script) {
+        let must = format!("change nothing for a {:?} of an earlier term", stale.msg_type());
+        if is_from_leader(&stale) {
+            script.depose(stale)?;
+        } else {
+            script.send(stale);
+            script.step()?;
+        }
+        script.require("raft-9", &must, state(script) == before)?;
+        script.tolerate(|script| {
+            script.forbid("raft-9", "ignore responses of an earlier term", 0, |sent| {
+                (sent.msg_type(), sent.to, sent.index) == (MsgAppendResponse, 2, 0)
+            })
+        })?;
     }
-    script.require("change nothing for a message of an earlier term", state(script) == before)
+    script.idle(1)?;
+    script.require("raft-9", "change nothing for messages of an earlier term", state(script) == before)
 }
 
 /// Sends the node pre-vote requests, and returns them. Only a solution that sends such requests gets any.
@@ -95,7 +103,7 @@ fn gets_pre_vote_requests(script: &mut Script) -> Checked<Vec<Message>> {
     requests.iter().for_each(|request| script.send(request.clone()));
     script.idle(1)?;
     let is_unchanged = (script.node().view.term, script.node().view.vote) == (term, vote);
-    script.require("keep its term and vote when it gets a pre-vote request", is_unchanged).map(|()| requests)
+    script.require("raft-47", "keep its term and vote when it gets a pre-vote request", is_unchanged).map(|()| requests)
 }
 
 pub fn keeps_its_timer(script: &mut Script) -> Checked {
@@ -113,7 +121,11 @@ pub fn keeps_its_timer(script: &mut Script) -> Checked {
     }
     let must =
         "campaign in time if it is a voter: earlier terms, responses, denials and pre-votes do not restart its timer";
-    script.require(must, (script.node().view.term > term) == is_voter(script))
+    script.check(
+        if is_voter(script) { "raft-30" } else { "raft-107" },
+        must,
+        (script.node().view.term > term) == is_voter(script),
+    )
 }
 
 fn makes_requests(script: &mut Script) -> Checked {
@@ -136,7 +148,9 @@ fn sends_heartbeats(script: &mut Script) -> Checked {
             contacts.insert(sent.to, now);
         }
         if let Some((peer, _)) = contacts.iter().find(|&(_, at)| now - at > HEARTBEAT_TICKS * TICK + TICK * 3 / 4) {
-            return Err(script.failure(&format!("send node {peer} a MsgHeartbeat or MsgAppend every two ticks")));
+            return Err(
+                script.failure("raft-39", &format!("send node {peer} a MsgHeartbeat or MsgAppend every two ticks"))
+            );
         }
     }
     Ok(())
@@ -147,14 +161,14 @@ pub fn campaigns_in_vain(script: &mut Script) -> Checked {
     adopts(script, MsgAppendResponse)?;
     script.clear();
     if !is_voter(script) {
-        return script.forbid("not campaign, because it is not a voter", TIMEOUT, is_campaign);
+        return script.forbid("raft-107", "not campaign, because it is not a voter", TIMEOUT, is_campaign);
     }
     script.idle(SOON)?;
     script.await_campaign(2)?;
     script.is_quiet = true;
     let (term, end) = (script.term, (script.node().view.last, script.node().disk.written.last_term()));
     let must = "campaign for the next term, with the index and term of its last entry";
-    script.expect(must, TIMEOUT, |sent| {
+    script.expect(if script.uses_pre_vote { "raft-44" } else { "raft-31" }, must, TIMEOUT, |sent| {
         is_campaign(sent) && sent.term == term + 1 && (sent.index, sent.log_term) == end
     })?;
     let (kind, own) =
@@ -164,20 +178,22 @@ pub fn campaigns_in_vain(script: &mut Script) -> Checked {
     script.idle(SOON)?;
     if script.uses_pre_vote {
         let must = "keep its term until a majority has granted its pre-vote, and give the pre-vote up for a leader";
-        script.ask(message(MsgHeartbeat, 2, term), MsgHeartbeatResponse, must, |sent| sent.term == term)?;
+        script.ask(message(MsgHeartbeat, 2, term), MsgHeartbeatResponse, "raft-45", must, |sent| sent.term == term)?;
         script.peers().into_iter().for_each(|peer| script.send(message(kind, peer, term + 1)));
-        script.forbid(must, SOON, is_campaign)?;
-        script.expect("ask for pre-votes again after its next timeout", TIMEOUT, is_campaign)?;
+        script.forbid("raft-45", must, SOON, is_campaign)?;
+        script.expect("raft-44", "ask for pre-votes again after its next timeout", TIMEOUT, is_campaign)?;
         for (index, log_term, grant) in candidates(script) {
             let request = Message { index, log_term, ..message(MsgRequestPreVote, 3, term + 5) };
             let must = "grant a pre-vote in the request's term to an up-to-date log, and else deny it in its own term";
-            script.ask(request, kind, must, |sent| {
+            script.ask(request, kind, "raft-46", must, |sent| {
                 (sent.reject, sent.term) == (!grant, if grant { term + 5 } else { term })
             })?;
         }
         let request = message(MsgRequestPreVote, 3, term - 1);
-        script.ask(request, kind, "deny a pre-vote for an earlier term", |sent| sent.reject && sent.term == term)?;
-        script.require("keep its vote during a pre-vote", script.node().view.vote == NODE)?;
+        script.ask(request, kind, "raft-46", "deny a pre-vote for an earlier term", |sent| {
+            sent.reject && sent.term == term
+        })?;
+        script.require("raft-44", "keep its vote during a pre-vote", script.node().view.vote == NODE)?;
         adopts(script, kind)?;
     }
     script.is_quiet = false;
@@ -192,11 +208,17 @@ pub fn times_out_now(script: &mut Script) -> Checked {
     }
     let order = message(MsgTimeoutNow, 2, script.node().view.term);
     if is_voter(script) && script.node().view.vote != NODE {
-        return script.ask(order, MsgRequestVote, "campaign at once", |sent| !sent.context.is_empty());
+        script.ask(order, MsgRequestVote, "raft-93", "campaign at once", |_| true)?;
+        let lacks_context = |sent: &Message| sent.msg_type() == MsgRequestVote && sent.context.is_empty();
+        return script
+            .tolerate(|script| script.forbid("raft-95", "use the context CAMPAIGN_TRANSFER", 1, lacks_context));
     }
     let term = order.term;
     script.send(order);
-    script.forbid("ignore MsgTimeoutNow unless it is a follower and a voter", SOON, |sent| {
-        is_campaign(sent) && sent.term > term
-    })
+    script.forbid(
+        if is_voter(script) { "raft-94" } else { "raft-107" },
+        "ignore MsgTimeoutNow unless it is a follower and a voter",
+        SOON,
+        |sent| is_campaign(sent) && sent.term > term,
+    )
 }

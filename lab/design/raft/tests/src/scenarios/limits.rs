@@ -4,13 +4,11 @@ use design_harness::{Checked, World};
 use raft_interface::Start;
 
 use crate::cluster::{Cluster, Event};
+use crate::size::{BURST, BURSTS, LARGEST_COMMAND, command};
 use crate::{catching, words};
 
 /// Some are equal in their lower 32 bits.
-const IDS: [u64; 5] = [7, (1 << 32) + 7, 1 << 40, 1 << 63, u64::MAX];
-const LARGEST_COMMAND: usize = 2 << 20;
-const BURST: u64 = 300;
-const BURSTS: u64 = 4;
+const IDS: [u64; 7] = [1, 2, 7, (1 << 32) + 7, 1 << 40, 1 << 63, u64::MAX];
 
 pub fn run(world: &mut World<Event>, start: Start, milestone: u64, case: usize) -> Checked<bool> {
     let Some(first) = IDS.len().checked_sub(case + 1) else { return Ok(false) };
@@ -52,8 +50,10 @@ fn replicate_largest_command(cluster: &mut Cluster, milestone: u64) -> Checked {
         cluster.isolate(lagging);
         connected.retain(|&id| id != lagging);
     }
-    if cluster.propose_data(leader, (0..=u8::MAX).cycle().take(LARGEST_COMMAND).collect())?.is_none() {
-        return Err(cluster.stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command")));
+    if cluster.propose_data(leader, command(LARGEST_COMMAND))?.is_none() {
+        return Err(cluster
+            .stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command"))
+            .rule("raft-13"));
     }
     cluster.replicate(&connected, 2)?;
     connected.iter().filter(|_| milestone >= 7).try_for_each(|&id| cluster.crash(id))

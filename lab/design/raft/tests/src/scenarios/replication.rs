@@ -17,20 +17,20 @@ pub fn follower_matches_the_leader(world: &mut World<Event>, start: Start) -> Ch
     script.replicate(first.append(0, 3, 0), &[3], "for a delayed message, and keep the later entries")?;
     script.expect_rejection(first.append(6, 6, 0), 5, 10)?;
     let accepted = script.cluster.propose(NODE)?;
-    script.require("reject proposals as a follower", accepted.is_none())?;
+    script.check("raft-51", "reject proposals as a follower", accepted.is_none())?;
 
     let second = Peer::new(3, 20, &[3, 3, 7, 7, 20, 20]);
     script.commit(&second, 5);
     script.expect_rejection(second.append(4, 6, 5), 2, 3)?;
     script.replicate(second.append(1, 2, 5), &[2], "because its later entries may not be the leader's")?;
-    script.expect_applied(2, "as the last entry that it knows to match")?;
+    script.expect_applied("raft-59", 2, "as the last entry that it knows to match")?;
     script.replicate(second.append(2, 4, 5), &[4], "after it replaced the conflicting entries")?;
     script.replicate(second.append(4, 6, 5), &[6], "for new entries")?;
-    script.expect_applied(5, "as the leader's commit index")?;
+    script.expect_applied("raft-59", 5, "as the leader's commit index")?;
     script.replicate(second.append(1, 2, 1), &[2, 5], "for a delayed message")?;
     script.commit(&second, 6);
     script.beat(second.heartbeat(6))?;
-    script.expect_applied(6, "as a heartbeat's commit index")
+    script.expect_applied("raft-61", 6, "as a heartbeat's commit index")
 }
 
 pub fn votes_for_up_to_date_logs(world: &mut World<Event>, start: Start) -> Checked {
@@ -45,29 +45,54 @@ pub fn votes_for_up_to_date_logs(world: &mut World<Event>, start: Start) -> Chec
 
 /// The commit invariants do most of the checking here.
 pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked {
-    let mut script = Script::new(world, start, &[1, 2, 3])?;
+    let mut script = Script::of_at_least(world, start, 2)?;
+    let (peers, majority) = (script.peers(), script.majority());
     script.replicate(Peer::new(2, 10, &[10, 10]).append(0, 2, 0), &[2], "for new entries")?;
-    script.elect(&[3])?;
+    script.elect(&majority)?;
     script.idle(1)?;
     let empty = Entry { index: 3, term: script.term, ..Entry::default() };
     let has_empty = script.cluster.node(NODE).disk.written.entry(3) == Some(&empty);
-    script.require("append an empty entry when it becomes the leader", has_empty)?;
-    // Figure 8 of the paper: an entry of an earlier term is on a majority.
-    script.acknowledge(2, 2)?;
-    script.send(Message { index: 3, ..message(MsgAppendResponse, 3, 10) });
+    script.check("raft-50", "append an empty entry when it becomes the leader", has_empty)?;
+    if script.node().view.last < 3 {
+        script.cluster.must_propose(NODE)?;
+    }
+    // Figure 8 of the paper: entries of an earlier term are on a majority, and the leader's own is on a minority.
+    let mut acknowledgements = Vec::from_iter(majority.iter().flat_map(|&peer| [(peer, 1), (peer, 2)]));
+    acknowledgements.extend(majority[1..].iter().map(|&peer| (peer, 3)));
+    if script.cluster.world.seed() % 12 >= 6 {
+        script.cluster.rng.shuffle(&mut acknowledgements);
+    }
+    acknowledgements.into_iter().try_for_each(|(peer, index)| script.acknowledge(peer, index))?;
     script.idle(SOON)?;
-    script.commit_with(&[2], 3)?;
+    peers.iter().for_each(|&peer| script.send(Message { index: 3, ..message(MsgAppendResponse, peer, 10) }));
+    script.idle(SOON)?;
+    script.commit_with(&majority, 3)?;
     script.idle(SOON)?;
     script.clear();
     script.cluster.must_propose(NODE)?;
     let is_outdated = |sent: &Message| is_from_leader(sent) && sent.to == 2 && sent.commit < 3;
-    script.forbid("send node 2 its commit index in each MsgAppend and MsgHeartbeat", SOON, is_outdated)?;
-    // One follower has the entry before the leader's own disk does.
+    script.tolerate(|script| {
+        script.forbid("raft-130", "send node 2 its commit index in each MsgAppend and MsgHeartbeat", SOON, is_outdated)
+    })?;
+    // The followers have the entry before the leader's own disk does.
     script.cluster.world.inject(&Fault::SetDisk { store: NODE, sync_micros: SOON * TICK });
     let index = script.cluster.must_propose(NODE)?;
-    script.acknowledge(2, index)?;
+    majority.iter().try_for_each(|&peer| script.acknowledge(peer, index))?;
     script.idle(SOON)?;
-    script.expect_applied(index, "when its own sync completes the majority")
+    script.expect_applied("raft-2", index, "when its own sync completes the majority")?;
+    script.cluster.world.heal();
+    acknowledges_in_parts(&mut script)
+}
+
+/// The followers acknowledge every prefix of a batch, in a random order.
+fn acknowledges_in_parts(script: &mut Script) -> Checked {
+    let batch = (0..4).map(|_| script.cluster.must_propose(NODE)).collect::<Checked<Vec<_>>>()?;
+    let mut parts = Vec::from_iter(script.peers().into_iter().flat_map(|peer| batch.iter().map(move |&at| (peer, at))));
+    script.cluster.rng.shuffle(&mut parts);
+    parts.into_iter().try_for_each(|(peer, index)| {
+        script.acknowledge(peer, index)?;
+        script.expect_applied("raft-63", script.cluster.observer.ledger.last_index(), "when a majority has it")
+    })
 }
 
 pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
@@ -78,7 +103,7 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
     script.elect(&[3])?;
     let is_append = |sent: &Message| sent.msg_type() == MsgAppend && sent.to == 3;
     for _ in 0..10 {
-        let append = script.expect("send node 3 the entries that it lacks", ELECTION_TICKS, is_append)?;
+        let append = script.expect("raft-64", "send node 3 the entries that it lacks", ELECTION_TICKS, is_append)?;
         // The rejection alone has to make the node continue.
         script.is_quiet = append.index > 5;
         if append.index <= 5 {
@@ -93,12 +118,12 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
         let response = message(MsgAppendResponse, 3, script.term);
         script.send(Message { reject: true, index: append.index, reject_hint: 6, log_term: 9, ..response });
     }
-    Err(script.failure("continue at most at `reject_hint`, and below the rejected `index`; ten attempts failed"))
+    Err(script
+        .failure("raft-64", "continue at most at `reject_hint`, and below the rejected `index`; ten attempts failed"))
 }
 
 pub fn replicates_commands(world: &mut World<Event>, start: Start) -> Checked {
-    let size = world.rng("size").within(1..=5);
-    let mut cluster = Cluster::new(world, start, size)?;
+    let mut cluster = Cluster::of_at_least(world, start, 1)?;
     let voters = cluster.voters();
     let leader = cluster.await_leader(&voters)?;
     for burst in [1, 1, 20] {
@@ -114,7 +139,7 @@ pub fn replicates_commands(world: &mut World<Event>, start: Start) -> Checked {
 }
 
 pub fn repairs_divergent_logs(world: &mut World<Event>, start: Start) -> Checked {
-    let mut cluster = Cluster::of_three_or_five(world, start)?;
+    let mut cluster = Cluster::of_at_least(world, start, 3)?;
     let mut leader = cluster.replicate(&cluster.voters(), 1)?;
     for _ in 0..3 {
         cluster.isolate(leader);

@@ -9,42 +9,53 @@ use crate::workload::{ALL_FAULTS, Request};
 
 pub fn follower_installs_snapshots(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3, 4, 5])?;
-    script.replicate(Peer::new(2, 10, &[10; 6]).append(0, 6, 0), &[6], "for new entries")?;
-    let leader = Peer::new(3, 20, &[10, 10, 20, 20, 20, 20, 20, 20, 20]);
-    script.commit(&leader, 8);
-    script.replicate(script.snapshot(&leader, 4), &[4], "for a snapshot that conflicts with its log")?;
-    script.expect_applied(4, "by restoring the snapshot")?;
-    script.ask_vote(vote_request(4, 20, 6, 10), false, "to a log that is less up to date than its snapshot")?;
-    script.replicate(leader.append(4, 8, 6), &[8], "for the entries after the snapshot")?;
-    script.expect_applied(6, "as the leader's commit index")?;
-    script.replicate(script.snapshot(&leader, 5), &[6], "(its commit index) for a delayed snapshot")?;
-    script.replicate(script.snapshot(&leader, 6), &[6], "for a snapshot at its commit index")?;
-    script.require("write no snapshot that its commit index covers", script.node().view.truncated == 4)?;
-    script.replicate(leader.append(1, 6, 2), &[6], "for a delayed message whose entries it has compacted")?;
-    script.replicate(script.snapshot(&leader, 7), &[7], "for a snapshot that its log contains")?;
-    script.beat(leader.heartbeat(8))?;
-    script.expect_applied(8, "because the acknowledged entries after a snapshot stay")?;
+    let size = script.cluster.size;
+    let at = |index| index + size.padding();
+    script.replicate(Peer::new(2, 10, &[10; 6]).padded(1, size).append(0, at(6), 0), &[at(6)], "for new entries")?;
+    let leader = Peer::new(3, 20, &[10, 10, 20, 20, 20, 20, 20, 20, 20]).padded(1, size);
+    script.commit(&leader, at(8));
+    script.replicate(script.snapshot(&leader, at(4)), &[at(4)], "for a snapshot that conflicts with its log")?;
+    script.expect_applied("raft-82", at(4), "by restoring the snapshot")?;
+    script.ask_vote(vote_request(4, 20, at(6), 10), false, "to a log that is less up to date than its snapshot")?;
+    script.replicate(leader.append(at(4), at(8), at(6)), &[at(8)], "for the entries after the snapshot")?;
+    script.expect_applied("raft-59", at(6), "as the leader's commit index")?;
+    script.replicate(script.snapshot(&leader, at(5)), &[at(6)], "(its commit index) for a delayed snapshot")?;
+    script.replicate(script.snapshot(&leader, at(6)), &[at(6)], "for a snapshot at its commit index")?;
+    script.check("raft-82", "write no snapshot that its commit index covers", script.node().view.truncated == at(4))?;
+    script.replicate(
+        leader.append(1, at(6), at(2)),
+        &[at(6)],
+        "for a delayed message whose entries it has compacted",
+    )?;
+    script.replicate(script.snapshot(&leader, at(7)), &[at(7)], "for a snapshot that its log contains")?;
+    script.beat(leader.heartbeat(at(8)))?;
+    script.expect_applied("raft-61", at(8), "because the acknowledged entries after a snapshot stay")?;
     script.cluster.compact(NODE)?;
-    script.replicate(leader.append(8, 8, 8), &[8], "when its log is empty after a compaction")?;
+    script.replicate(leader.append(at(8), at(8), at(8)), &[at(8)], "when its log is empty after a compaction")?;
     script.restart()?;
-    script.replicate(leader.append(8, 9, 8), &[9], "after a restart")?;
+    script.replicate(leader.append(at(8), at(9), at(8)), &[at(9)], "after a restart")?;
     script.restart()?;
-    script.commit(&leader, 9);
-    script.beat(leader.heartbeat(9))?;
-    script.expect_applied(9, "after a restart")
+    script.commit(&leader, at(9));
+    script.beat(leader.heartbeat(at(9)))?;
+    script.expect_applied("raft-61", at(9), "after a restart")
 }
 
 pub fn catches_up_by_snapshot(world: &mut World<Event>, start: Start) -> Checked {
-    let mut cluster = Cluster::new(world, start, 3)?;
+    let mut cluster = Cluster::of_at_least(world, start, 3)?;
     for lost in [0, 2] {
         let leader = cluster.replicate(&cluster.voters(), 3)?;
         let lagging = cluster.pick(&cluster.voters_except(leader));
         cluster.crash(lagging)?;
         let others = cluster.voters_except(lagging);
         cluster.replicate(&others, 10)?;
-
+        if lost > 0 {
+            cluster.replicate_load(&others)?;
+        }
         others.iter().try_for_each(|&id| cluster.compact(id))?;
         cluster.replicate(&others, 2)?;
+        if lost == 0 {
+            cluster.replicate_load(&others)?;
+        }
         if lost > 0 {
             // After a restart, these nodes have only their disks to serve the lagging node from.
             others.iter().try_for_each(|&id| cluster.crash(id))?;
@@ -54,7 +65,7 @@ pub fn catches_up_by_snapshot(world: &mut World<Event>, start: Start) -> Checked
         cluster.snapshots_to_lose = lost;
         cluster.recover()?;
         if cluster.snapshots_to_lose > 0 {
-            return Err(cluster.stuck("L-SNAPSHOT", format!("node {lagging} caught up without a snapshot")));
+            cluster.record(cluster.stuck("L-SNAPSHOT", format!("node {lagging} caught up without a snapshot")));
         }
     }
     Ok(())

@@ -1,0 +1,141 @@
+//! The basic run of each milestone, which tells a feature with a mistake from one that is missing.
+//!
+//! Three nodes use the feature once, and only outcomes are judged. Milestones 4 to 7 do not need each other here.
+
+use std::cell::RefCell;
+
+use design_harness::{Checked, Test, World};
+use raft_interface::Start;
+use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
+use raft_interface::eraftpb::MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
+
+use crate::SPECIFICATION;
+use crate::cluster::{Cluster, Event, TICK};
+use crate::progress::{LONGEST_TIMEOUT, PATIENCE};
+use crate::script::is_from_leader;
+
+const LAST_MILESTONE: u64 = 8;
+
+thread_local! {
+    /// The milestones whose features this thread's test leaves out. Scenarios are plain functions, which carry no state.
+    static SKIPPED: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Runs a test of `milestone` without the features that the solution has skipped, so that those cost only their own
+/// points. The last milestone needs them all.
+pub(crate) fn without_skipped<T>(test: &Test, start: Start, milestone: u64, work: impl FnOnce() -> T) -> T {
+    let is_missing =
+        |&earlier: &u64| !test.graded(&SPECIFICATION, |world| basic_run(world, start, earlier, None)).works();
+    SKIPPED.set((4..milestone).filter(|_| milestone < LAST_MILESTONE).filter(is_missing).collect());
+    let result = work();
+    SKIPPED.take();
+    result
+}
+
+/// Whether a test of `milestone` uses the feature of the milestone `feature`.
+pub(crate) fn uses(milestone: u64, feature: u64) -> bool {
+    feature <= milestone && !SKIPPED.with_borrow(|skipped| skipped.contains(&feature))
+}
+
+/// The basic run of a milestone. With `first_leader`, elections are repeated until that node wins.
+pub fn basic_run(world: &mut World<Event>, start: Start, milestone: u64, first_leader: Option<u64>) -> Checked {
+    let cluster = &mut Cluster::judging_outcomes(world, start, &[1, 2, 3])?;
+    let features = [elects, replicates, recovers, compacts, transfers, changes_voters, reads];
+    let mut chosen = (1..).zip(features).filter(|(own, _)| [*own, LAST_MILESTONE].contains(&milestone));
+    chosen.try_for_each(|(_, feature)| {
+        first_leader.map_or(Ok(()), |id| elect(cluster, id))?;
+        feature(cluster)
+    })
+}
+
+fn elect(cluster: &mut Cluster, id: u64) -> Checked {
+    for _ in 0..50 {
+        let leader = commit(cluster)?;
+        if leader == id {
+            return Ok(());
+        }
+        cluster.isolate(leader);
+        cluster.run_for(3 * LONGEST_TIMEOUT)?;
+        cluster.world.heal();
+    }
+    Err(cluster.stuck("L-LEADER", format!("node {id} won none of 50 elections")))
+}
+
+/// The node to whose heartbeats or entries another node has responded last.
+fn leader(cluster: &Cluster) -> Option<u64> {
+    let sent = || cluster.last_sent.values().map(|(_, message)| message);
+    let last = sent().filter(|it| is_from_leader(it)).max_by_key(|it| it.term)?;
+    let mut responses = sent().filter(|it| matches!(it.msg_type(), MsgAppendResponse | MsgHeartbeatResponse));
+    responses.any(|it| it.to == last.from).then_some(last.from)
+}
+
+fn elects(cluster: &mut Cluster) -> Checked {
+    cluster.wait("L-LEADER", "a node to lead, and another to respond to it", PATIENCE, |it| leader(it).is_some())
+}
+
+/// Proposes commands until all running nodes have applied a new one. Returns the node that accepted the last.
+fn commit(cluster: &mut Cluster) -> Checked<u64> {
+    let (deadline, mut first) = (cluster.world.now() + PATIENCE, None);
+    while cluster.world.now() < deadline {
+        cluster.run_for(TICK)?;
+        let Some(id) = leader(cluster).filter(|&id| cluster.world.is_up(id)) else { continue };
+        let Some(index) = cluster.propose_data(id, format!("command {}", cluster.requests).into())? else { continue };
+        cluster.run_for(5 * TICK)?;
+        if cluster.have_applied(&cluster.running(), *first.get_or_insert(index)) {
+            return Ok(id);
+        }
+    }
+    Err(cluster.stuck("L-COMMIT", "in 10 s of proposals, no new command was applied by all running nodes"))
+}
+
+fn replicates(cluster: &mut Cluster) -> Checked {
+    commit(cluster).map(drop)
+}
+
+/// R-APPLY-SAME fails if the nodes have lost the first command.
+fn recovers(cluster: &mut Cluster) -> Checked {
+    commit(cluster)?;
+    (1..=3).try_for_each(|id| cluster.crash(id))?;
+    (1..=3).try_for_each(|id| cluster.restart(id))?;
+    replicates(cluster)
+}
+
+fn compacts(cluster: &mut Cluster) -> Checked {
+    let leader = commit(cluster)?;
+    let lagging = cluster.voters_except(leader)[0];
+    cluster.isolate(lagging);
+    (0..3).try_for_each(|_| cluster.propose(leader).and_then(|_| cluster.run_for(2 * TICK)))?;
+    cluster.voters_except(lagging).into_iter().try_for_each(|id| cluster.compact(id))?;
+    cluster.world.heal();
+    commit(cluster)?;
+    cluster.wait("L-SNAPSHOT", "a node to write a snapshot", 0, |it| (1..=3).any(|id| it.node(id).view.truncated > 0))
+}
+
+/// Several transfers in a row do not succeed by chance.
+fn transfers(cluster: &mut Cluster) -> Checked {
+    for _ in 0..3 {
+        let first = commit(cluster)?;
+        let target = cluster.voters_except(first)[0];
+        cluster.transfer_leader(first, target)?;
+        let what = format!("node {target} to take over from node {first}");
+        cluster.wait("L-CONF", &what, 2 * LONGEST_TIMEOUT, |it| leader(it) == Some(target))?;
+    }
+    Ok(())
+}
+
+fn changes_voters(cluster: &mut Cluster) -> Checked {
+    let leader = commit(cluster)?;
+    cluster.must_change(leader, AddNode, 4)?;
+    cluster.add_node(4)?;
+    let leader = commit(cluster)?;
+    let removed = cluster.voters_except(leader)[0];
+    cluster.must_change(leader, RemoveNode, removed)?;
+    cluster.shut_down(removed)?;
+    replicates(cluster)
+}
+
+fn reads(cluster: &mut Cluster) -> Checked {
+    let leader = commit(cluster)?;
+    (0..7).try_for_each(|_| cluster.read(leader).map(drop))?;
+    cluster.wait("L-READ", "the leader to serve a read", PATIENCE, |it| !it.read_indexes.is_empty())
+}
