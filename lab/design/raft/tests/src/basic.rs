@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, Event, TICK};
 use crate::progress::{LONGEST_TIMEOUT, PATIENCE};
 use crate::script::is_from_leader;
 
+const FIRST_EXTENSION: u64 = 4;
 const LAST_MILESTONE: u64 = 8;
 
 thread_local! {
@@ -26,7 +27,7 @@ thread_local! {
 pub(crate) fn without_skipped<T>(test: &Test, start: Start, milestone: u64, work: impl FnOnce() -> T) -> T {
     let is_missing =
         |&earlier: &u64| !test.graded(&SPECIFICATION, |world| basic_run(world, start, earlier, None)).works();
-    SKIPPED.set((4..milestone).filter(|_| milestone < LAST_MILESTONE).filter(is_missing).collect());
+    SKIPPED.set((FIRST_EXTENSION..milestone).filter(|_| milestone < LAST_MILESTONE).filter(is_missing).collect());
     let result = work();
     SKIPPED.take();
     result
@@ -41,7 +42,9 @@ pub(crate) fn uses(milestone: u64, feature: u64) -> bool {
 pub fn basic_run(world: &mut World<Event>, start: Start, milestone: u64, first_leader: Option<u64>) -> Checked {
     let cluster = &mut Cluster::judging_outcomes(world, start, &[1, 2, 3])?;
     let features = [elects, replicates, recovers, compacts, transfers, changes_voters, reads];
-    let mut chosen = (1..).zip(features).filter(|(own, _)| [*own, LAST_MILESTONE].contains(&milestone));
+    let mut chosen = (1..)
+        .zip(features)
+        .filter(|(own, _)| *own == milestone || milestone == LAST_MILESTONE && *own >= FIRST_EXTENSION);
     chosen.try_for_each(|(_, feature)| {
         first_leader.map_or(Ok(()), |id| elect(cluster, id))?;
         feature(cluster)
@@ -101,12 +104,8 @@ fn recovers(cluster: &mut Cluster) -> Checked {
 }
 
 fn compacts(cluster: &mut Cluster) -> Checked {
-    let leader = commit(cluster)?;
-    let lagging = cluster.voters_except(leader)[0];
-    cluster.isolate(lagging);
-    (0..3).try_for_each(|_| cluster.propose(leader).and_then(|_| cluster.run_for(2 * TICK)))?;
-    cluster.voters_except(lagging).into_iter().try_for_each(|id| cluster.compact(id))?;
-    cluster.world.heal();
+    commit(cluster)?;
+    (1..=3).try_for_each(|id| cluster.compact(id))?;
     commit(cluster)?;
     cluster.wait("L-SNAPSHOT", "a node to write a snapshot", 0, |it| (1..=3).any(|id| it.node(id).view.truncated > 0))
 }

@@ -17,7 +17,9 @@ impl Cluster<'_> {
         let data = match self.requests % 5 {
             0 | 1 => Bytes::from("the same command"),
             // Only its entry's type tells this command from a conf change.
-            2 => ConfChange { node_id: 99, ..ConfChange::default() }.encode_to_vec().into(),
+            2 => ConfChange { change_type: ConfChangeType::RemoveNode.into(), node_id: 3, ..ConfChange::default() }
+                .encode_to_vec()
+                .into(),
             _ => self.unique_bytes(),
         };
         self.propose_data(id, data)

@@ -193,7 +193,8 @@ impl Observer {
             node.electorate = node.machine.voters.clone();
         }
         // A leader writes an entry before any other node has it.
-        let has_new_entry = node.view.last > last && node.disk.written.last_term() == now.term;
+        let is_new = node.view.last > last || now.term != before.term;
+        let has_new_entry = is_new && node.disk.written.last_term() == now.term;
         if has_new_entry && self.leaders.get(&now.term).is_none_or(|&leader| leader == id) {
             self.acts_as_leader(id)?;
         }

@@ -8,6 +8,7 @@ use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 use super::{leads, propose_slowly, supporters};
 use crate::cluster::TICK;
 use crate::script::{NODE, SOON, Script, TIMEOUT, message, read_request};
+use crate::size::Size;
 
 fn transfers(script: &Script) -> bool {
     leads(script) && script.transfer_term == script.term
@@ -85,7 +86,9 @@ pub fn serves(script: &mut Script) -> Checked {
     }
     if script.uses(6) {
         let last = script.peers().into_iter().fold(0, u64::max);
-        for (kind, id) in [(RemoveNode, last), (AddNode, last + 10)] {
+        // The large id equals node 2's in its lower 32 bits.
+        let is_large = script.cluster.size == Size::Long && last < 1 << 32;
+        for (kind, id) in [(RemoveNode, last), (AddNode, if is_large { (1 << 32) + 2 } else { last + 10 })] {
             let index = script.cluster.must_change(NODE, kind, id)?;
             script.commit_with(&script.peers().into_iter().filter(|&peer| peer != id).collect::<Vec<_>>(), index)?;
         }

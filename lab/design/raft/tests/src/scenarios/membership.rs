@@ -19,8 +19,11 @@ pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Ch
     script.cluster.load(NODE)?;
     let second = script.cluster.propose_conf_change(NODE, AddNode, 5)?;
     script.require("raft-101", "reject a conf change until it has applied the previous one", second.is_none())?;
+    let early = script.cluster.propose(NODE)?;
     script.acknowledge(2, addition)?;
     script.expect_applied("raft-63", addition, "when two of the three old voters have it")?;
+    // The new voter does not have the entries that precede its addition either.
+    script.acknowledge(2, early.unwrap_or(addition))?;
 
     let index = script.cluster.must_propose(NODE)?;
     script.acknowledge(2, index)?;

@@ -81,7 +81,25 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
     script.idle(SOON)?;
     script.expect_applied("raft-2", index, "when its own sync completes the majority")?;
     script.cluster.world.heal();
-    acknowledges_in_parts(&mut script)
+    acknowledges_in_parts(&mut script)?;
+    leads_again(&mut script)
+}
+
+/// A minority acknowledges entries that the next leader replaces. Those acknowledgements count in no later term.
+fn leads_again(script: &mut Script) -> Checked {
+    let (peers, majority, committed) = (script.peers(), script.majority(), script.node().view.last);
+    // The node and node 2 must leave a majority for another leader.
+    let [_, _, _, .., successor] = peers[..] else { return Ok(()) };
+    let last = (0..3).try_fold(0, |_, _| script.cluster.must_propose(NODE))?;
+    script.acknowledge(2, last)?;
+    let terms = [vec![script.term; committed as usize], vec![script.term + 1]].concat();
+    let append = Peer::new(successor, script.term + 1, &terms).append(committed, committed + 1, committed);
+    script.replicate(append, &[committed + 1], "for its new leader")?;
+    script.elect(&majority)?;
+    let index = script.cluster.must_propose(NODE)?;
+    majority[1..].iter().try_for_each(|&peer| script.acknowledge(peer, index))?;
+    script.idle(SOON)?;
+    script.commit_with(&[2], index)
 }
 
 /// The followers acknowledge every prefix of a batch, in a random order.
