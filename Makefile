@@ -325,8 +325,8 @@ check-mutation: setup-rust ## mutate a reference solution mechanically, and chec
 	@cargo x check-mutation $(PROJECTS) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(filter-out 0,$(FULL)),--full) $(if $(ONLY),--exercises=$(call quoted,$(ONLY))) $(if $(TEST),--tests=$(call quoted,$(TEST)))
 
 .PHONY: check-design
-check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and detect typical mistakes (PROJECTS=design-raft ONLY=rules SEEDS=5000..5050)
-	@$(seeds_if_asked) cargo x check-design $(PROJECTS) $(if $(ONLY),--only=$(call quoted,$(ONLY)))
+check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and score typical mistakes by their harm (PROJECTS=design-raft QUICK=1 ONLY=rules SEEDS=5000..5050)
+	@$(seeds_if_asked) cargo x check-design $(PROJECTS) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only=$(call quoted,$(ONLY)))
 
 .PHONY: check-api
 check-api: ## check that the public Rust API of each release still exists, that new types can grow, and that no code uses compat modules

@@ -9,6 +9,7 @@ use crate::{
     error::{Error, Result, at},
     markers::Region,
     release,
+    scoring::Scoring,
     tree::root,
 };
 
@@ -78,6 +79,9 @@ pub struct Project {
     /// In a design project without a crate of its own, the directories of the other projects' crates that it combines.
     #[serde(skip)]
     pub(crate) layers: Vec<String>,
+    /// In a design project, the scoring that `track.toml` selects.
+    #[serde(skip)]
+    pub(crate) scoring: Scoring,
 }
 
 /// One graded test.

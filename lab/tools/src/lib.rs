@@ -21,6 +21,7 @@ mod plain;
 mod release;
 #[cfg(feature = "full")]
 mod sandbox;
+mod scoring;
 #[cfg(feature = "full")]
 mod snapshot;
 mod stamp;

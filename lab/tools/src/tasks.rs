@@ -124,8 +124,12 @@ pub enum Command {
         /// The projects to check, such as `design-raft` (default: all, and the handouts).
         projects: Vec<String>,
         /// Check only `rules`, `handouts`, `alternatives`, or the entries whose `what` or `breaks` contains this text.
+        /// Separate several texts with `|`.
         #[arg(long)]
         only: Option<String>,
+        /// For each mistake, run only as many tests and seeds as its bounds need.
+        #[arg(long)]
+        quick: bool,
     },
     /// Mutate the solution's exercises mechanically, and check that the graded tests detect 95 % of the mutants.
     #[cfg(feature = "upkeep")]
@@ -174,7 +178,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::CheckPlain { projects, mistakes: true, quick } => plain::check_mistakes(&projects, quick),
         Command::CheckPlain { projects, .. } => grade::check::second_solution(projects),
         #[cfg(feature = "upkeep")]
-        Command::CheckDesign { projects, only } => design::check::run(&projects, only.as_deref()),
+        Command::CheckDesign { projects, only, quick } => design::check::run(&projects, only.as_deref(), quick),
         #[cfg(feature = "upkeep")]
         Command::CheckMutation(options) => mutation::check(&options),
     }

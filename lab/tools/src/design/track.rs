@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::{
     error::{Error, Result},
     labs::{Project, Test},
+    scoring::Scoring,
     tree,
 };
 
@@ -100,6 +101,7 @@ impl ProjectFile {
             tests: tests.collect(),
             solution: self.solution,
             layers: self.layers,
+            scoring: Scoring::Harm,
             ..Project::default()
         })
     }

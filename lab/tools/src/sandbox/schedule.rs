@@ -50,7 +50,8 @@ fn share(
             let part = if has_timed_out.load(Relaxed) { even } else { even.max(1.0 / 3.0) };
             let time = time_left().map_or(limit, |left| left.mul_f64(part).max(2 * too_short).min(left).min(limit));
             if time <= too_short {
-                finished.push((index, Outcome { passed: false, took: too_short, output: TOO_LATE.to_owned() }));
+                let output = TOO_LATE.to_owned();
+                finished.push((index, Outcome { passed: false, took: too_short, output, summary: None }));
                 continue;
             }
             let outcome = attempt(index, time)?;
@@ -85,7 +86,7 @@ mod tests {
         let attempt = |index: usize, time: Duration| {
             let took = time.min(Duration::from_secs(needs[index]));
             *left.lock().unwrap() -= took;
-            Ok(Outcome { passed: took < time, took, output: String::new() })
+            Ok(Outcome { passed: took < time, took, output: String::new(), summary: None })
         };
         let outcomes = share(needs.len(), 1, Duration::from_secs(120), || Some(*left.lock().unwrap()), attempt);
         let failure = |it: &Outcome| if it.output == TOO_LATE { "late" } else { "timeout" };

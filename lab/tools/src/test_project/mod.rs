@@ -174,6 +174,7 @@ pub(crate) fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Resu
     let stall = project.stall_seconds.filter(|_| settings::are_simulated()).map(Duration::from_secs);
     for mut program in runner.build(stage.cargo)? {
         program.guard = Guard { stall, memory: (!program.locked_in).then_some(guard::MEMORY) };
+        program.variables.extend(project.scoring.variables());
         let graded = program.list(&[])?.into_iter().filter(|path| path.ends_with(&tag));
         tests.extend(graded.map(|path| (program.clone(), path)));
     }

@@ -206,6 +206,7 @@ mod tests {
             passed: output.ends_with("ok"),
             took: Duration::ZERO,
             output: output.to_owned(),
+            summary: None,
         };
         let results: Vec<_> = project.tests.iter().zip(tests.iter().map(outcome)).collect();
         lines(&project, &results, &Sources::of(tree::root())).unwrap().join("\n")

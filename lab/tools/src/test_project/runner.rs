@@ -13,7 +13,11 @@ use super::{
     progress::Progress,
     single::{self, Outcome},
 };
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    labs::Test,
+    scoring::{Entry, Score},
+};
 
 /// What came of graded tests. One may exist for several engines, and under the same path in two programs.
 #[derive(Default)]
@@ -42,6 +46,15 @@ impl Run {
     pub fn of(&self, name: &str) -> Option<Outcome> {
         let all = self.outcomes.iter().filter(|(path, _)| name_of(path) == name).map(|(_, outcome)| outcome.clone());
         all.reduce(both)
+    }
+
+    /// The points of these tests of a project.
+    pub(crate) fn score<'a>(&'a self, tests: impl IntoIterator<Item = &'a Test>) -> Score<'a> {
+        Score::new(tests.into_iter().map(|test| {
+            let all = self.outcomes.iter().filter(|(path, _)| name_of(path) == test.name);
+            let worst = all.map(|(_, outcome)| outcome).min_by_key(|outcome| outcome.passed);
+            Entry { test, passed: worst.is_some_and(|it| it.passed), summary: worst.and_then(|it| it.summary.as_ref()) }
+        }))
     }
 
     pub(crate) fn add(&mut self, path: String, outcome: Outcome) {
@@ -113,7 +126,7 @@ mod tests {
     use super::*;
 
     fn outcome(passed: bool, output: &str) -> Outcome {
-        Outcome { passed, took: Duration::from_secs(1), output: output.to_owned() }
+        Outcome { passed, took: Duration::from_secs(1), output: output.to_owned(), summary: None }
     }
 
     #[test]

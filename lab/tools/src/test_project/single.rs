@@ -13,7 +13,10 @@ use std::{
 };
 
 use super::{guard, programs::Program};
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    scoring::{SUMMARY, Summary},
+};
 
 /// How much is kept of the beginning and of the end of what a test prints.
 const KEPT: usize = 64 << 10;
@@ -21,6 +24,8 @@ const KEPT: usize = 64 << 10;
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 /// The exit code of the grader's launcher if it has failed itself. It never passes this code on from a test.
 pub const LAUNCH_FAILED: i32 = 125;
+/// The exit codes of `tinykv-tester` and of libtest after a failed test.
+const TEST_FAILED: [i32; 2] = [1, 101];
 /// A solution in a language other than Rust gets this many times a project's time limit.
 pub const SLOWDOWN: u32 = 5;
 
@@ -34,6 +39,8 @@ pub struct Outcome {
     pub took: Duration,
     /// What it has printed, and what ended it if it did not end by itself.
     pub output: String,
+    /// The causes of its failure, in a project that is scored by harm.
+    pub(crate) summary: Option<Summary>,
 }
 
 /// Runs the test at `path`, for `limit` at the most.
@@ -79,7 +86,11 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
     }
     // The last line stands there only if the test has returned.
     let passed = ending.is_none() && status.success() && output.contains("\ntest result: ok. 1 passed;");
-    Ok(Outcome { passed, took: begin.elapsed(), output })
+    // After any other end, the last summary would be one that the student's code has printed.
+    let has_returned = ending.is_none() && status.code().is_some_and(|code| TEST_FAILED.contains(&code));
+    let has_summary = has_returned && program.variables.iter().any(|(name, _)| name == SUMMARY);
+    let summary = has_summary.then(|| Summary::take(&mut output)).flatten();
+    Ok(Outcome { passed, took: begin.elapsed(), output, summary })
 }
 
 /// Runs a test on the terminal, and returns whether it passed. It has no time limit: a pager or a debugger may hold it.

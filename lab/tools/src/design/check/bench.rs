@@ -1,18 +1,20 @@
 //! Runs a project's graded tests on its reference solution, starter, mistakes and alternatives, in a copy of the tree.
 //!
-//! Only the crates that change are rebuilt, and a mistake that names rules runs only their tests.
+//! Only the crates that change are rebuilt.
 
-use std::{collections::BTreeSet, env, path::Path};
+use std::{collections::BTreeSet, path::Path};
 
 use super::{
-    rules::Rules,
+    harm::Claim,
+    rules::{Classes, Rules},
+    trial::Trial,
     variant::{Crates, Variant, reference},
 };
 use crate::{
     design::Solution,
     error::{Error, Result},
     labs::Project,
-    test_project::{Program, Run, Runner, complaint, find, limit_of, name_of, run_tests},
+    test_project::{Outcome, Program, Run, Runner, complaint, find, limit_of, name_of, run_tests},
     verdict,
 };
 
@@ -25,6 +27,9 @@ pub struct Bench<'a> {
     copy: &'a Path,
     project: &'a Project,
     reference: Crates,
+    classes: Classes,
+    /// Whether a mistake runs only the tests that its bounds need.
+    quick: bool,
     /// The tests that have detected a mistake.
     pub detectors: BTreeSet<String>,
     /// The mistakes on which a test failed only by timing out, which a busy machine can also cause.
@@ -33,9 +38,9 @@ pub struct Bench<'a> {
 
 impl<'a> Bench<'a> {
     /// `runner` builds the tree in `copy`.
-    pub fn new(runner: &'a Runner, copy: &'a Path, project: &'a Project) -> Result<Self> {
-        let reference = reference(project)?;
-        Ok(Self { runner, copy, project, reference, detectors: BTreeSet::new(), timeouts: Vec::new() })
+    pub fn new(runner: &'a Runner, copy: &'a Path, project: &'a Project, quick: bool) -> Result<Self> {
+        let (reference, classes) = (reference(project)?, Classes::load(project)?);
+        Ok(Self { runner, copy, project, reference, classes, quick, detectors: BTreeSet::new(), timeouts: Vec::new() })
     }
 
     /// The chosen tests that the reference fails, and the efficiency figures that are not its own.
@@ -52,12 +57,14 @@ impl<'a> Bench<'a> {
         Ok(problems)
     }
 
-    /// The tests that the starter passes.
+    /// The tests in which the starter earns points.
     pub fn check_starter(&self) -> Result<Vec<String>> {
         let starters = self.project.packages().map(|package| Ok((package.clone(), Solution::starter(package)?)));
         let run = run_tests(self.build(&starters.collect::<Result<_>>()?)?, self.project.limit())?;
-        println!("the starter passes {} of {} tests", passed(&run).count(), run.paths().count());
-        Ok(passed(&run).map(|path| format!("the starter passes {path}")).collect())
+        let score = run.score(&self.project.tests);
+        println!("the starter earns {} of {} points", score.total(), score.possible());
+        let credited = score.entries.iter().filter(|it| it.is_credited());
+        Ok(credited.map(|it| format!("the starter passes {} or its basic run", it.test.name)).collect())
     }
 
     /// The tests that a correct design fails.
@@ -68,52 +75,49 @@ impl<'a> Bench<'a> {
         Ok(failed.map(|path| format!("REJECTED by {path}:\n{}", complaint::read(run.output_of(path)).text)).collect())
     }
 
-    /// The tests that should detect a mistake, and do not.
+    /// The tests that should detect a mistake and do not, and where its score does not follow its harm.
     pub fn check_mistake(&mut self, mistake: &Variant) -> Result<Vec<String>> {
-        let tests = self.build(&mistake.apply(&self.reference)?)?;
-        if mistake.breaks.is_empty() {
-            let is_detected = self.any_detects(mistake, tests)?;
-            return Ok(Vec::from_iter((!is_detected).then(|| "NOT DETECTED by any test".to_owned())));
-        }
         let (rules, mut problems) = (Rules::load(self.project.suffix())?, Vec::new());
-        for name in mistake.breaks.iter().map(|rule| rules.test_of(rule)).collect::<Result<BTreeSet<_>>>()? {
-            let test = tests.iter().find(|(_, path)| name_of(path) == name);
-            if !self.detects(mistake, test.ok_or_else(|| Error::UnknownTest(name.to_owned()))?)? {
-                problems.push(format!("NOT DETECTED by {name}"));
+        let mut named = mistake.breaks.iter().map(|rule| rules.test_of(rule)).collect::<Result<BTreeSet<_>>>()?;
+        let all = Vec::from_iter(self.project.tests.iter().map(|test| test.name.as_str()));
+        if let Some(name) = named.iter().find(|name| !all.contains(name)) {
+            return Err(Error::UnknownTest((*name).to_owned()));
+        }
+        let claim = Claim { harm: self.classes.harm_of(mistake)?, fails_basic_run: mistake.fails_basic_run };
+        let mut trial = Trial::new(self.project, self.build(&mistake.apply(&self.reference)?)?);
+        if self.quick { trial.run_few(&named, claim) } else { trial.run_all() }?;
+        if named.is_empty() {
+            named.extend(all.iter().find(|name| trial.failure(name).is_some()));
+            problems.extend(named.is_empty().then(|| "NOT DETECTED by any test".to_owned()));
+        }
+        for name in named {
+            match trial.failure(name) {
+                Some(outcome) => self.note_detection(mistake, name, outcome),
+                None => problems.push(format!("NOT DETECTED by {name}")),
             }
         }
+        let score = trial.score();
+        problems.extend(claim.problems(&score));
+        println!(
+            "    score {} {} | {}",
+            if problems.is_empty() { "ok" } else { "BAD" },
+            claim.line(&score),
+            mistake.what
+        );
         Ok(problems)
     }
 
-    /// Tries seed 0 of every test first, which detects most mistakes in a fraction of the time.
-    fn any_detects(&mut self, mistake: &Variant, tests: Vec<Test>) -> Result<bool> {
-        let mut first_seed = if env::var_os("SEEDS").is_none() { tests.clone() } else { Vec::new() };
-        first_seed.iter_mut().for_each(|(program, _)| program.variables.push(("SEEDS".to_owned(), "0".to_owned())));
-        for test in first_seed.iter().chain(&tests) {
-            if self.detects(mistake, test)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    fn detects(&mut self, mistake: &Variant, test: &Test) -> Result<bool> {
-        let (path, limit) = (&test.1, limit_of(self.project).min(10 * self.project.limit()));
-        let run = run_tests(vec![test.clone()], limit)?;
-        if run.passed(path) {
-            return Ok(false);
-        }
-        let output = run.output_of(path);
+    fn note_detection(&mut self, mistake: &Variant, name: &str, Outcome { output, took, .. }: &Outcome) {
+        let complaint = complaint::read(output);
         if output.contains("\nthe test timed out ") {
-            println!("    {path}: ONLY A TIMEOUT, after {} s", limit.as_secs());
-            self.timeouts.push(format!("{} ({path})", mistake.what));
-        } else if let Some(verdict) = verdict::of_campaign(output) {
-            println!("    {path}: {}, seed {}", verdict.rule, verdict.seed);
+            println!("    {name}: ONLY A TIMEOUT, after {} s", took.as_secs());
+            self.timeouts.push(format!("{} ({name})", mistake.what));
+        } else if let Some(verdict) = verdict::of_campaign(&complaint.text) {
+            println!("    {name}: {}, seed {}", verdict.rule, verdict.seed);
         } else {
-            println!("    {path}: {}", complaint::read(output).cause);
+            println!("    {name}: {}", complaint.cause);
         }
-        self.detectors.insert(name_of(path).to_owned());
-        Ok(true)
+        self.detectors.insert(name.to_owned());
     }
 
     fn build(&self, crates: &Crates) -> Result<Vec<Test>> {

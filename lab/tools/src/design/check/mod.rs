@@ -1,13 +1,15 @@
 //! `make check-design`: the graded tests of a design project tell right from wrong.
 //!
-//! The reference solution and its alternatives pass them all, and the starter passes none. Each rule of the specification
-//! has a test, which fails on a mistake that breaks the rule. Each release of the handout is small, and compiles without
-//! warnings.
+//! The reference solution and its alternatives pass them all, and the starter earns nothing. Each rule of the
+//! specification has a test, which fails on a mistake that breaks the rule, and the points follow that mistake's harm.
+//! Each release of the handout is small, and compiles without warnings.
 
 mod bench;
+mod harm;
 mod languages;
 pub mod rules;
 mod spec;
+mod trial;
 pub mod variant;
 
 use std::path::Path;
@@ -20,6 +22,7 @@ use super::{Track, handout};
 use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
+    scoring::Scoring,
     test_project::Runner,
     tree,
 };
@@ -28,20 +31,22 @@ use crate::{
 pub const SCRATCH: &str = "check-design";
 
 /// Checks the projects with these ids, or all projects and the handouts. `only` narrows the check to `rules`, `handouts`,
-/// `alternatives`, or the mistakes and alternatives that mention the text.
-pub fn run(ids: &[String], only: Option<&str>) -> Result<()> {
+/// `alternatives`, or the mistakes and alternatives that mention one of its texts. With `quick`, a mistake runs only the
+/// tests that its bounds need.
+pub fn run(ids: &[String], only: Option<&str>, quick: bool) -> Result<()> {
     let mut projects = Labs::load()?.design;
     if let Some(id) = ids.iter().find(|id| projects.iter().all(|project| project.id != **id)) {
         return Err(Error::UnknownProject { id: id.clone(), known: projects.into_iter().map(|it| it.id).collect() });
     }
     projects.retain(|project| ids.is_empty() || ids.contains(&project.id));
+    projects.iter_mut().for_each(|project| project.scoring = Scoring::Harm);
     let problems = match only {
         Some("rules") => check_rules(&projects)?,
         Some("handouts") => check_handouts(&tree::Scratch::claim(SCRATCH)?)?,
-        Some(_) => check_tests(&projects, only)?,
+        Some(_) => check_tests(&projects, only, quick)?,
         None => {
             let handouts = if ids.is_empty() { check_handouts(&tree::Scratch::claim(SCRATCH)?)? } else { Vec::new() };
-            [handouts, check_rules(&projects)?, check_tests(&projects, None)?].concat()
+            [handouts, check_rules(&projects)?, check_tests(&projects, None, quick)?].concat()
         }
     };
     if problems.is_empty() { Ok(()) } else { Err(Error::TestsFailed(problems.join("\n"))) }
@@ -57,13 +62,13 @@ fn check_rules(projects: &[Project]) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-fn check_tests(projects: &[Project], only: Option<&str>) -> Result<Vec<String>> {
+fn check_tests(projects: &[Project], only: Option<&str>, quick: bool) -> Result<Vec<String>> {
     let mut chosen = Vec::new();
     for project in projects {
         let mut variants = Variants::load(project)?;
-        if let Some(text) = only {
-            variants.mistakes.retain(|it| it.mentions(text));
-            variants.alternatives.retain(|it| text == "alternatives" || it.mentions(text));
+        if let Some(texts) = only {
+            variants.mistakes.retain(|it| texts.split('|').any(|text| it.mentions(text)));
+            variants.alternatives.retain(|it| texts.split('|').any(|text| text == "alternatives" || it.mentions(text)));
         }
         if only.is_none() || variants.mistakes.len() + variants.alternatives.len() > 0 {
             chosen.push((project, variants));
@@ -80,7 +85,7 @@ fn check_tests(projects: &[Project], only: Option<&str>) -> Result<Vec<String>> 
     for (project, variants) in chosen {
         println!("\nproject {}: {}\n", project.id, project.title);
         tree::copy(&copy)?;
-        let found = check_project(Bench::new(&runner, &copy, project)?, &variants, only.is_some())?;
+        let found = check_project(Bench::new(&runner, &copy, project, quick)?, &variants, only.is_some())?;
         problems.extend(found.iter().map(|problem| format!("{}: {problem}", project.id)));
     }
     Ok(problems)

@@ -1,7 +1,7 @@
 //! A project's `rules.toml`, which names the graded test of each rule, and the static check of its rules.
 //!
-//! Invariant: if [`problems`] finds none, every requirement of the specification has an id, and every id has a test and
-//! a mistake in each of its phases.
+//! Invariant: if [`problems`] finds none, every requirement of the specification has an id, and every id has one class,
+//! and a test and a mistake in each of its phases.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,6 +18,7 @@ use crate::{
     design::DIRECTORY,
     error::{Error, Result, at},
     labs::Project,
+    scoring::Class,
     tree,
 };
 
@@ -95,15 +96,50 @@ pub fn apply_to(project: &Project) -> bool {
     project.solution.as_ref().is_none_or(|package| package.starts_with(&format!("{DIRECTORY}{}/", project.suffix())))
 }
 
+/// The names and texts of the pages of a project's specification.
+fn pages(project: &Project) -> Result<Vec<(String, String)>> {
+    let prefix = format!("docs/{DIRECTORY}{}-spec", project.suffix());
+    let names = tree::files()?.into_iter().filter(|name| name.starts_with(&prefix) && name.ends_with(".md"));
+    names.map(|name| fs::read_to_string(tree::root().join(&name)).map_err(at(&name)).map(|it| (name, it))).collect()
+}
+
+/// The class tags of a project's specification.
+pub struct Classes(Vec<(String, Class)>);
+
+impl Classes {
+    pub fn load(project: &Project) -> Result<Self> {
+        let text = String::from_iter(pages(project)?.into_iter().map(|(_, page)| page));
+        Ok(Self(spec::classes(&text).map(|(id, class)| (id.to_owned(), class)).collect()))
+    }
+
+    /// The `harm` of a mistake, or else the worst class of the rules that it breaks.
+    pub fn harm_of(&self, mistake: &Variant) -> Result<Class> {
+        let worst = mistake.breaks.iter().flat_map(|rule| self.of(id_of(rule))).min();
+        let unknown = "it breaks no rule with a class; set `harm` to safety, liveness or none";
+        mistake.harm.or(worst).ok_or_else(|| Error::Usage(unknown.to_owned()))
+    }
+
+    fn of(&self, id: &str) -> Vec<Class> {
+        self.0.iter().filter(|(tagged, _)| tagged == id).map(|(_, class)| *class).collect()
+    }
+
+    /// The rules without exactly one class, and the mistakes without a harm.
+    fn gaps(&self, specified: &BTreeSet<String>, mistakes: &[Variant]) -> Vec<String> {
+        let counts = specified.iter().map(|id| (id, self.of(id).len())).filter(|(_, count)| *count != 1);
+        let rules = counts.map(|(id, count)| format!("{id} has {count} class tags; give it one, as in [{id}, safety]"));
+        rules
+            .chain(mistakes.iter().filter_map(|it| Some(format!("{}: {}", it.what, self.harm_of(it).err()?))))
+            .collect()
+    }
+}
+
 /// What can be found wrong with a project's rules, mistakes and alternatives without compiling them.
 pub fn problems(project: &Project) -> Result<Vec<String>> {
     let (mut problems, mut specified) = (Vec::new(), BTreeSet::new());
     if !apply_to(project) {
         return Ok(problems);
     }
-    let prefix = format!("docs/{DIRECTORY}{}-spec", project.suffix());
-    for name in tree::files()?.iter().filter(|name| name.starts_with(&prefix) && name.ends_with(".md")) {
-        let page = fs::read_to_string(tree::root().join(name)).map_err(at(name))?;
+    for (name, page) in pages(project)? {
         problems
             .extend(spec::untagged(&page).iter().map(|(line, text)| format!("{name}:{line}: add a rule id: {text}")));
         for id in spec::ids(&page) {
@@ -116,7 +152,7 @@ pub fn problems(project: &Project) -> Result<Vec<String>> {
         }
     }
     if specified.is_empty() {
-        problems.push(format!("{prefix}*.md has no rule ids; give each requirement one"));
+        problems.push("the specification has no rule ids; give each requirement one".to_owned());
     }
     let (Variants { mistakes, alternatives }, reference) = (Variants::load(project)?, reference(project)?);
     let tests: Vec<&str> = project.tests.iter().map(|test| test.name.as_str()).collect();
@@ -124,6 +160,7 @@ pub fn problems(project: &Project) -> Result<Vec<String>> {
         Ok(rules) => problems.extend(rules.gaps(&specified, &tests, &mistakes)),
         Err(error) => problems.push(error.to_string()),
     }
+    problems.extend(Classes::load(project)?.gaps(&specified, &mistakes));
     for variant in mistakes.iter().chain(&alternatives) {
         problems.extend(variant.apply(&reference).err().map(|error| format!("{}: {error}", variant.what)));
     }
@@ -133,6 +170,17 @@ pub fn problems(project: &Project) -> Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_has_one_class_and_a_mistake_has_the_worst_unless_it_names_its_harm() {
+        let tags = [("rpc-1", Class::Liveness), ("rpc-2", Class::Safety), ("rpc-2", Class::Safety)];
+        let classes = Classes(tags.map(|(id, class)| (id.to_owned(), class)).into());
+        let mistake = |keys| toml::from_str(&format!("what = 'w'\nfile = ''\nright = ''\nwrong = ''\n{keys}")).unwrap();
+        assert_eq!(classes.harm_of(&mistake("breaks = ['rpc-1', 'rpc-2/up']")).unwrap(), Class::Safety);
+        assert_eq!(classes.harm_of(&mistake("breaks = ['rpc-1']\nharm = 'none'")).unwrap(), Class::Conformance);
+        let gaps = classes.gaps(&["rpc-1", "rpc-2", "rpc-3"].map(String::from).into(), &[mistake("")]);
+        assert_eq!(Vec::from_iter(gaps.iter().map(|it| &it[..11])), ["rpc-2 has 2", "rpc-3 has 0", "w: it break"]);
+    }
 
     #[test]
     fn every_rule_and_phase_needs_a_citation_a_test_and_a_mistake() {

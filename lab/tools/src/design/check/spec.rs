@@ -7,6 +7,8 @@ use std::mem;
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
+use crate::scoring::Class;
+
 /// A number is a limit if it follows one of `BOUNDS`, or precedes one of `UNITS`.
 const BOUNDS: [&[&str]; 5] = [&["at", "most"], &["at", "least"], &["up", "to"], &["within"], &["no", "more", "than"]];
 const UNITS: [&str; 8] = ["ms", "s", "seconds", "ticks", "bytes", "kib", "mib", "gib"];
@@ -22,6 +24,17 @@ pub fn ids(text: &str) -> impl Iterator<Item = &str> {
     };
     let bracketed = text.split('[').skip(1).filter_map(|rest| Some(rest.split_once(']')?.0));
     bracketed.flat_map(|list| list.split(',')).map(str::trim).filter(is_id)
+}
+
+/// The tags that give a rule its class, as in `[raft-12, safety]`.
+pub fn classes(text: &str) -> impl Iterator<Item = (&str, Class)> {
+    text.split('[').skip(1).filter_map(|rest| {
+        let (id, name) = rest.split_once(']')?.0.split_once(',')?;
+        Some((
+            id,
+            [Class::Safety, Class::Liveness, Class::Conformance].into_iter().find(|it| it.name() == name.trim())?,
+        ))
+    })
 }
 
 /// The statements that need an id and have none, each with the line on which its paragraph, item or row starts.
@@ -132,6 +145,12 @@ mod tests {
         assert_eq!(statements("It must [raft-1]:\n\n- vote\n- sync within 2 s"), ["sync within 2 s"]);
         assert_eq!(statements("| If | it must |\n|-|-|\n| a | b [raft-1] |\n| c | d |"), ["c | d |"]);
         assert_eq!(statements("It must be:\n\n```\nsmall\n```\n\n- a [raft-1]"), ["It must be:"]);
+    }
+
+    #[test]
+    fn a_class_tag_has_one_id() {
+        let text = "[raft-1,\nsafety] [raft-2, raft-3, safety] [raft-4] [raft-5, safe] [raft-6, liveness]";
+        assert_eq!(Vec::from_iter(classes(text)), [("raft-1", Class::Safety), ("raft-6", Class::Liveness)]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::{
     design::{DIRECTORY, Solution},
     error::{Error, Result},
     labs::Project,
+    scoring::Class,
     tree,
 };
 
@@ -42,6 +43,11 @@ pub struct Variant {
     /// The rules that it violates, each with its phase if it has phases.
     #[serde(default)]
     pub breaks: Vec<String>,
+    /// Its worst consequence, if that is not the worst class of those rules.
+    pub harm: Option<Class>,
+    /// Whether it breaks a feature even in the basic run of a milestone.
+    #[serde(default)]
+    pub fails_basic_run: bool,
     file: String,
     right: String,
     wrong: String,
@@ -69,8 +75,11 @@ impl Variants {
         if tree::root().join(&alternatives).exists() {
             variants.alternatives = tree::read_toml::<AlternativesFile>(&alternatives)?.alternative;
         }
-        match variants.alternatives.iter().find(|it| !it.breaks.is_empty()) {
-            Some(it) => Err(Error::Usage(format!("{alternatives}: {}: only a mistake can have `breaks`", it.what))),
+        match variants.alternatives.iter().find(|it| !it.breaks.is_empty() || it.harm.is_some() || it.fails_basic_run) {
+            Some(it) => Err(Error::Usage(format!(
+                "{alternatives}: {}: only a mistake can have `breaks`, `harm` or `fails_basic_run`",
+                it.what
+            ))),
             None => Ok(variants),
         }
     }

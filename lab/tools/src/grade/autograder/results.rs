@@ -102,7 +102,10 @@ mod tests {
                 cluster: false,
                 milestone: None,
             });
-            run.add(name.to_owned(), Outcome { passed, took: Duration::ZERO, output: output.to_owned() });
+            run.add(
+                name.to_owned(),
+                Outcome { passed, took: Duration::ZERO, output: output.to_owned(), summary: None },
+            );
         }
         let graded = marks(&project, &project, None, |test| run.passed(&test.name));
         of_sheet(&Sheet::new("s".to_owned(), vec![graded.explained(&project, &run, tree::root()).unwrap()]))
