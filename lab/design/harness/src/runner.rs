@@ -156,6 +156,9 @@ impl Graded<'_> {
 
     /// Whether the test goes on after this run.
     fn continues<E, T>(&self, run: &Performed<E, T>, spent: &mut Spent, settings: &Settings) -> bool {
+        if settings.fail_fast && (run.outcome.is_err() || !run.world.breaches.is_empty()) {
+            return false;
+        }
         let steps = run.world.steps() + STEPS_OF_A_START;
         spent.all += steps;
         if let Err(ending) = &run.outcome {

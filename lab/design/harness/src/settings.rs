@@ -35,6 +35,8 @@ pub struct Settings {
     pub summary: Summary,
     /// `TINYKV_STEPS`: no run starts after this many steps. `make check-design` samples tests with it.
     pub most_steps: Option<u64>,
+    /// `TINYKV_FAIL_FAST`: the first run with a breach ends the test. Mutation testing needs no further causes.
+    pub fail_fast: bool,
 }
 
 impl Settings {
@@ -50,6 +52,7 @@ impl Settings {
                 Some(_) => Summary::OfFailure,
             },
             most_steps: variable("TINYKV_STEPS").map(|text| text.parse().or(Err(NO_NUMBER))).transpose()?,
+            fail_fast: variable("TINYKV_FAIL_FAST").is_some(),
         })
     }
 }

@@ -40,7 +40,7 @@ fn two_nodes() -> World<&'static str> {
 
 fn causes(name: &'static str, seeds: Seeds, shrink: bool, basic_run: Scenario, scenario: Scenario) -> Vec<Cause> {
     let test = &Test { name, invariants: "| D-ODD | no odd operation occurs |" };
-    let settings = &Settings { seeds, only: None, shrink, summary: Summary::None, most_steps: None };
+    let settings = &Settings { seeds, only: None, shrink, summary: Summary::None, most_steps: None, fail_fast: false };
     let mut causes = Causes { test, specification: &RULES, settings, found: Vec::new() };
     test.graded(&RULES, basic_run).examine_seeds(&mut causes, scenario);
     causes.found
