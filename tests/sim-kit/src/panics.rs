@@ -40,7 +40,8 @@ pub fn capture<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     CAUGHT.with(|caught| *caught.borrow_mut() = Some(String::new()));
     let outcome = catch_unwind(AssertUnwindSafe(work));
     let message = CAUGHT.with(|caught| caught.borrow_mut().take()).filter(|message| !message.is_empty());
-    outcome.map_err(|payload| message.unwrap_or_else(|| message_of(&*payload).to_owned()))
+    // The payload is leaked, because its destructor could panic past the caller.
+    outcome.map_err(Box::leak).map_err(|payload| message.unwrap_or_else(|| message_of(&*payload).to_owned()))
 }
 
 #[cfg(test)]
