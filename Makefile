@@ -190,9 +190,9 @@ grade-class: setup-grading ## grade a directory with one submission per student;
 	@$(seeds_if_asked) $(grader) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
 
 .PHONY: autograder
-autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10)
-	$(call takes,PROJECTS OUT SEEDS EDITION LANGUAGE MINUTES)
-	@$(seeds_if_asked) $(grader) autograder --projects $(call quoted,$(or $(PROJECTS),$(error PROJECTS is required. Example: make autograder PROJECTS=design-raft OUT=dir))) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(if $(MINUTES),--minutes $(call quoted,$(MINUTES))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make autograder PROJECTS=design-raft OUT=dir)))
+autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10 VISIBILITY=after_due_date)
+	$(call takes,PROJECTS OUT SEEDS EDITION LANGUAGE MINUTES VISIBILITY)
+	@$(seeds_if_asked) $(grader) autograder --projects $(call quoted,$(or $(PROJECTS),$(error PROJECTS is required. Example: make autograder PROJECTS=design-raft OUT=dir))) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(if $(MINUTES),--minutes $(call quoted,$(MINUTES))) $(if $(VISIBILITY),--visibility $(call quoted,$(VISIBILITY))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make autograder PROJECTS=design-raft OUT=dir)))
 
 #### Test
 

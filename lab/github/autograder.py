@@ -29,7 +29,7 @@ def result(projects: list[points.Record]) -> points.Record:
         {
             "test-name": test["name"],
             "passed": test["passed"],
-            "score": test["points"] if test["passed"] else 0,
+            "score": test["earned"],
             "max-score": test["points"],
         }
         for project in projects

@@ -19,7 +19,7 @@ SHOWN = 8000
 
 
 def run(project: Record, seconds: int) -> None:
-    """Adds its `output` to the project, and `passed` to each test. Tests that finish in time keep their points."""
+    """Adds its `output` to the project, and `passed` and `earned` to each test. Tests that finish in time count."""
     with tempfile.NamedTemporaryFile("r") as outcomes, tempfile.TemporaryFile() as log:
         command = ["timeout", "--kill-after=5", str(seconds), "make", project["target"]]
         environment = os.environ | {"TINYKV_OUTCOMES": outcomes.name}
@@ -29,8 +29,14 @@ def run(project: Record, seconds: int) -> None:
     if status in (124, -9):
         output += f"\nStopped after {seconds} s; unfinished tests get no points. Check for an infinite loop."
     is_rejected = "\nerror: the grader gives project " in output
+    # With scoring by harm, the runner reports the points of all tests after each outcome.
+    scores = [json.loads(line.removeprefix("points ")) for line in lines if line.startswith("points ")]
     for test in project["tests"]:
         test["passed"] = f"pass {test['name']}" in lines and f"fail {test['name']}" not in lines and not is_rejected
+        if scores and not is_rejected:
+            test["earned"] = scores[-1].get(test["name"], 0)
+        else:
+            test["earned"] = test["points"] if test["passed"] else 0
     project["output"] = output
     # GitHub would take a line that starts with `::` for a command.
     token = uuid.uuid4().hex
@@ -38,7 +44,7 @@ def run(project: Record, seconds: int) -> None:
 
 
 def row(title: str, tests: list[Record]) -> str:
-    earned, possible = sum(it["points"] for it in tests if it["passed"]), sum(it["points"] for it in tests)
+    earned, possible = sum(it["earned"] for it in tests), sum(it["points"] for it in tests)
     return f"| {title} | {earned} of {possible} |"
 
 

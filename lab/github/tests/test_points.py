@@ -16,6 +16,7 @@ RECIPES = {
     "hung": "echo pass a >>$$TINYKV_OUTCOMES; kill -ALRM $$(cut -d' ' -f4 /proc/$$PPID/stat); tail -f /dev/null",
     "partial": f"{BOTH_PASS}; echo fail a >>$$TINYKV_OUTCOMES; seq 300000; exit 1",
     "rejected": rf"{BOTH_PASS}; printf '\nerror: the grader gives project 1 no points'; exit 1",
+    "harm": r"""printf 'pass a\npoints {"a":1,"b":0}\nfail b\npoints {"a":1,"b":1}\n' >>$$TINYKV_OUTCOMES; exit 1""",
     "correct": BOTH_PASS,
 }
 TESTS = [{"name": "a", "points": 1, "milestone": "First"}, {"name": "b", "points": 2, "milestone": "Second"}]
@@ -45,6 +46,7 @@ class Points(unittest.TestCase):
             "| **hung** | 1 of 3 |\n| First | 1 of 1 |\n| Second | 0 of 2 |",
             "| **partial** | 2 of 3 |",
             "| **rejected** | 0 of 3 |",
+            "| **harm** | 2 of 3 |",
             "| **correct** | 3 of 3 |",
             "E0425 &lt;/pre&gt;&lt;img&gt;",
             "Stopped after 600 s",
@@ -57,7 +59,7 @@ class Points(unittest.TestCase):
     def test_the_autograder_succeeds_with_a_row_for_every_test(self):
         status, text = run("autograder.py", RECIPES, "result.json")
         result = json.loads(text)
-        self.assertEqual((status, result["score"], result["max-score"], len(result["tests"])), (0, 6, 15, 10))
+        self.assertEqual((status, result["score"], result["max-score"], len(result["tests"])), (0, 8, 18, 12))
 
 
 if __name__ == "__main__":

@@ -102,6 +102,7 @@ fn announce_later(track: &Track, release: usize, snapshot: &mut Snapshot) -> Res
         (index >= release).then_some(index + 1)
     };
     let mut list = format!("# The projects' directories, in all releases.\nprojects = {:?}\n", track.projects);
+    list += &format!("{}\n", track.scoring().setting());
     list += "\n# The release of each project that this one lacks.\n[later]\n";
     let mut targets = Vec::new();
     for project in track.projects()? {

@@ -12,6 +12,7 @@ use crate::{
     grade::layers,
     handout::{inspect, threes_of},
     labs::Labs,
+    scoring::Scoring,
     snapshot::Snapshot,
     tree,
 };
@@ -70,6 +71,18 @@ static RELEASES: LazyLock<Vec<Snapshot>> = LazyLock::new(|| {
 
 fn packages() -> BTreeSet<String> {
     Labs::load().unwrap().design.into_iter().filter_map(|project| project.solution).collect()
+}
+
+#[test]
+fn the_scoring_reaches_the_projects_and_the_handout() {
+    let (name, empty) = ("lab/design/track.toml", tempfile::tempdir().unwrap());
+    let track: Track =
+        toml::from_str("projects = ['rpc']\nscoring = 'tests'\n[[release]]\nfiles = []\nmax_lines = 1").unwrap();
+    assert_eq!(track.projects().unwrap()[0].scoring, Scoring::Tests);
+    assert_eq!(Track::scoring_in(tree::root(), &handout::files(&track, 1).unwrap().texts).unwrap(), Scoring::Tests);
+    assert_eq!(Track::scoring_in(empty.path(), &[].into()).unwrap(), Scoring::Harm);
+    tree::write(&empty.path().join(name), "scoring = 'old'").unwrap();
+    assert!(Track::scoring_in(empty.path(), &[].into()).unwrap_err().to_string().contains("`tests` or `harm`"));
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! `lab/design/track.toml`, and the `project.toml` of each design project that this tree has.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use serde::Deserialize;
 
 use crate::{
     error::{Error, Result},
+    grade::given::Texts,
     labs::{Project, Test},
     scoring::Scoring,
     tree,
@@ -19,7 +20,9 @@ pub const DIRECTORY: &str = "lab/design/";
 #[serde(deny_unknown_fields)]
 pub struct Track {
     /// The projects' directories.
+    #[serde(default)]
     pub projects: Vec<String>,
+    scoring: Option<Scoring>,
     /// In a handout, the release of each project that it lacks. The module `release` reads it.
     #[serde(default, rename = "later")]
     _later: BTreeMap<String, usize>,
@@ -70,11 +73,25 @@ impl Track {
         if tree::root().join(&name).exists() { tree::read_toml(&name) } else { Ok(Self::default()) }
     }
 
+    /// How its projects are scored.
+    pub fn scoring(&self) -> Scoring {
+        self.scoring.unwrap_or(Scoring::Harm)
+    }
+
+    /// The scoring of the tree at `root`. In a handout the `given` file counts, because the grader ignores edits.
+    pub fn scoring_in(root: &Path, given: &Texts) -> Result<Scoring> {
+        let name = format!("{DIRECTORY}track.toml");
+        let present = tree::read_if_present(&root.join(&name))?.unwrap_or_default();
+        let track = toml::from_slice::<Self>(given.get(&name).map_or(&present, |text| text.as_bytes()));
+        track.map(|it| it.scoring()).map_err(|error| Error::Usage(format!("{name}: {error}")))
+    }
+
     /// The projects that have been released into this tree.
     pub fn projects(&self) -> Result<Vec<Project>> {
         let names = self.projects.iter().map(|directory| format!("{DIRECTORY}{directory}/project.toml"));
         let released = names.filter(|name| tree::root().join(name).exists());
-        released.map(|name| tree::read_toml::<ProjectFile>(&name)?.into_project(&name)).collect()
+        let read = |name: &str| tree::read_toml::<ProjectFile>(name)?.into_project(name);
+        released.map(|name| Ok(Project { scoring: self.scoring(), ..read(&name)? })).collect()
     }
 }
 

@@ -116,6 +116,13 @@ fn earlier(desk: &Desk, student: &Student, results: &Path) -> Result<Option<Shee
     if sheet.upload.is_some() && sheet.upload != student.upload_name() {
         return Ok(None);
     }
+    if let Some(graded) = sheet.projects.iter().find(|graded| desk.scores_otherwise(graded)) {
+        return Err(Error::Usage(format!(
+            "{} was graded with {}; set that in lab/design/track.toml, or delete the directory to grade it again",
+            results.display(),
+            graded.scoring.unwrap_or_default().setting()
+        )));
+    }
     match sheet.edition.as_ref().filter(|title| desk.excludes(title)) {
         Some(title) => Err(Error::Usage(format!(
             "{} has a grade from edition {title}, which EDITION excludes; delete that directory to grade it again",

@@ -28,7 +28,8 @@ use crate::{
     labs::{Labs, Project, Test},
     markers::tag_of,
     sandbox::{self, Limits},
-    test_project::{Run, Runner, find, graded, sources::Sources},
+    scoring::Scoring,
+    test_project::{Run, Runner, find, graded, losses::Losses, sources::Sources},
     tree,
 };
 
@@ -106,6 +107,12 @@ impl Desk {
     /// Whether the instructor has ruled out the edition with this title.
     pub fn excludes(&self, title: &str) -> bool {
         self.editions.excludes(title)
+    }
+
+    /// Whether an earlier grade of a project has another scoring than this tree selects.
+    pub fn scores_otherwise(&self, graded: &Graded) -> bool {
+        let differs = |it: &Project| it.id == graded.id && it.scoring != graded.scoring.unwrap_or(Scoring::Tests);
+        graded.refusal.is_none() && self.labs.design.iter().any(differs)
     }
 
     /// Compiles all that does not depend on a submission in `language`, in each accepted edition.
@@ -387,9 +394,16 @@ impl Desk {
 }
 
 /// The marks for a run of the tests in `tree`, with their reasons.
-fn explained(project: &Project, theirs: &Project, run: &Run, tree: &Path) -> Result<Graded> {
+pub(super) fn explained(project: &Project, theirs: &Project, run: &Run, tree: &Path) -> Result<Graded> {
     let passed = |test: &Test| run.of(&test.name).expect("invariant: every graded test has run").passed;
-    marks(project, theirs, None, passed).explained(theirs, run, tree)
+    let mut graded = marks(project, theirs, None, passed);
+    // A design project is the same in every edition, so each of its tests has a mark.
+    if project.scoring == Scoring::Harm {
+        let score = run.score(&project.tests);
+        graded.tests.iter_mut().zip(&score.points).for_each(|(mark, points)| mark.points = *points);
+        (graded.points, graded.losses) = (score.total(), Losses::new(&score, run));
+    }
+    graded.explained(theirs, run, tree)
 }
 
 fn or_zero(verdict: Verdict, project: &Project, theirs: &Project) -> Graded {
@@ -417,6 +431,7 @@ pub(super) fn marks(
         title: project.title.clone(),
         points: tests.iter().map(|test| test.points).sum(),
         possible: tests.iter().map(|test| test.possible).sum(),
+        scoring: project.is_design().then_some(project.scoring),
         refusal,
         tests,
         ..Graded::default()

@@ -36,10 +36,11 @@ pub fn run(submission: &Path, project: &Project, language: &Language) -> Result<
     if files.len() > MOST_FILES {
         return Ok(Err(format!("{directory} has {} source files; submit at most {MOST_FILES}", files.len())));
     }
-    let tester = match toolchain.build(&files)? {
+    let mut tester = match toolchain.build(&files)? {
         Ok(solution) => tester(file, &toolchain, &solution)?,
         Err(errors) => return Ok(Err(format!("the submission does not compile\n{errors}"))),
     };
+    tester.variables.extend(project.scoring.variables());
     let tests = project.tests.iter().map(|test| (tester.clone(), test.name.clone())).collect();
     run_tests(tests, project.limit().saturating_mul(SLOWDOWN)).map(Ok)
 }

@@ -12,9 +12,11 @@ use super::answer;
 use crate::{
     error::Result,
     labs::Project,
+    scoring::Scoring,
     test_project::{
         Run,
         complaint::{self, Tested},
+        losses::Losses,
         report,
         sources::Sources,
         suspects::{self, Suspect, Symptoms},
@@ -72,10 +74,16 @@ pub struct Graded {
     pub replaced: Vec<String>,
     /// Its tests.
     pub tests: Vec<Mark>,
+    /// How a design project was scored. Without it, each test has all of its points or none.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub scoring: Option<Scoring>,
+    /// With scoring by harm, where its points went.
+    #[serde(flatten)]
+    pub losses: Losses,
     /// The exercises that are most likely at fault.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub suspects: Vec<Suspect>,
-    /// The efficiency figures of a passing test. The last line has the score.
+    /// The efficiency figures of a test that ran to its end. The last line has the score.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub efficiency: Vec<String>,
     /// The answer to its design question, if it has one; empty if the upload lacks the answer.
@@ -162,6 +170,18 @@ impl Graded {
         Ok(self)
     }
 
+    /// Whether one of its tests passed. With scoring by harm, the points do not tell.
+    pub fn passed(&self, mark: &Mark) -> bool {
+        self.refusal.is_none() && mark.complaint.is_none()
+    }
+
+    /// The paragraphs on its losses, each after an empty line, and without the traces.
+    pub fn loss_paragraphs(&self) -> Vec<String> {
+        let is_shown = |line: &String| !line.starts_with("    trace   ");
+        let text = |lines: Vec<String>| lines.into_iter().filter(is_shown).map(|line| format!("\n{line}")).collect();
+        self.losses.paragraphs().into_iter().map(text).collect()
+    }
+
     /// The answer as a quotation, so that it cannot pass for a part of the report, or that it is missing.
     pub fn answer_lines(&self) -> Vec<String> {
         let Some(answer) = &self.answer else { return Vec::new() };
@@ -180,9 +200,13 @@ impl Graded {
         if let Some(refusal) = &self.refusal {
             return report::shortened(&format!("not graded: {refusal}"), LINES);
         }
-        let (passed, failed): (Vec<&Mark>, Vec<&Mark>) = self.tests.iter().partition(|it| it.points == it.possible);
+        let (passed, mut failed): (Vec<&Mark>, Vec<&Mark>) = self.tests.iter().partition(|it| self.passed(it));
         let (mut lines, mut first_with) = (Vec::new(), BTreeMap::new());
         lines.extend(self.replaced.iter().flat_map(|note| report::shortened(note, LINES)));
+        if self.scoring == Some(Scoring::Harm) && !failed.is_empty() {
+            lines.extend(self.loss_paragraphs().iter().flat_map(|it| it.lines()).chain([""]).map(str::to_owned));
+            failed.clear();
+        }
         for mark @ Mark { name, title, points, possible, complaint } in failed {
             let lost = possible.saturating_sub(*points);
             lines.extend([format!("{lost} points lost in {name}"), format!("    it checks: {title}")]);
@@ -370,6 +394,20 @@ project 1: p, 5 of 5 points
         assert_eq!(sheet.to_string(), expected);
         let reloaded: Sheet = serde_json::from_str(&serde_json::to_string(&sheet).unwrap()).unwrap();
         assert_eq!(reloaded.to_string(), expected);
+    }
+
+    #[test]
+    fn a_sheet_by_harm_has_its_causes_in_both_files() {
+        let (project, run) = crate::scoring::tests::example();
+        let graded = crate::grade::desk::explained(&project, &project, &run, crate::tree::root()).unwrap();
+        let json = serde_json::json!(Sheet::new("s".to_owned(), vec![graded]));
+        assert_eq!([&json["points"], &json["projects"][0]["causes"][0]["cost"]], [83, 15]);
+        let report = serde_json::from_value::<Sheet>(json).unwrap().to_string();
+        assert!(
+            report.contains("\n  cause 1: p-2 (safety) costs 15") && report.contains("costs 20 points"),
+            "{report}"
+        );
+        assert!(report.ends_with("passed 1 of 6 tests\n") && !report.contains("trace "), "{report}");
     }
 
     #[test]

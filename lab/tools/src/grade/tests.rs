@@ -264,3 +264,18 @@ fn a_report_quotes_each_answer_or_says_that_it_is_missing() {
     assert_eq!(Vec::from_iter(both.iter().map(|it| it.matches("ANSWER.md is missing").count())), [1, 2]);
     assert!(reports(&["design-raft"])[1].contains("> Loose."));
 }
+
+#[test]
+fn a_resumed_class_does_not_mix_scorings() {
+    let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    tree::write(&class.path().join("ada/notes.txt"), "").unwrap();
+    let resume = |scoring: &str| {
+        let project =
+            format!(r#"{{"id": "design-rpc", "title": "p", "points": 5, "possible": 5, "tests": []{scoring}}}"#);
+        let sheet = format!(r#"{{"student": "ada", "points": 5, "possible": 5, "projects": [{project}]}}"#);
+        tree::write(&out.path().join("ada/grade.json"), &sheet).unwrap();
+        class::all(class.path(), &Selection::new(vec!["design-rpc".to_owned()], None), out.path()).err()
+    };
+    let errors = Vec::from_iter(["", r#", "scoring": "harm""#].into_iter().filter_map(resume));
+    assert!(matches!(&errors[..], [error] if error.to_string().contains("was graded with scoring = ")), "{errors:?}");
+}

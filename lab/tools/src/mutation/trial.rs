@@ -81,7 +81,7 @@ impl Trial {
         for name in ["MUTANT", "SEEDS", "DRIVER", "ENGINE", "ONLY", "GIVEN", "SHRINK"] {
             command.env_remove(name);
         }
-        command.envs(self.seeds.map(|seeds| ("SEEDS", seeds)));
+        command.envs(self.seeds.map(|seeds| ("SEEDS", seeds))).env("TINYKV_FAIL_FAST", "1");
         command
     }
 }

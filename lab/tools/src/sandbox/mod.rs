@@ -65,6 +65,8 @@ pub struct Limits {
     pub compile_time: Duration,
     /// When unfinished tests and compilations fail.
     pub deadline: Option<SystemTime>,
+    /// Whether tests run the seeds that students run, and do not see `SEEDS`.
+    pub public_seeds: bool,
 }
 
 impl Default for Limits {
@@ -75,6 +77,7 @@ impl Default for Limits {
             compile_memory: None,
             compile_time: Duration::from_secs(1800),
             deadline: None,
+            public_seeds: false,
         }
     }
 }
@@ -103,6 +106,9 @@ pub fn test_command(program: &Program) -> Command {
     };
     let mut command = job.command();
     command.env_clear().envs(VARIABLES.iter().filter_map(|name| Some((name, env::var_os(name)?))));
+    if limits().public_seeds {
+        command.env_remove("SEEDS");
+    }
     command
 }
 

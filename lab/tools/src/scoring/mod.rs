@@ -34,6 +34,11 @@ pub enum Scoring {
 }
 
 impl Scoring {
+    /// Its line in `track.toml`.
+    pub fn setting(self) -> String {
+        format!("scoring = {}", serde_json::json!(self))
+    }
+
     /// The variables that a test needs for this scoring.
     pub fn variables(self) -> Vec<(String, String)> {
         Vec::from_iter((self == Self::Harm).then(|| (SUMMARY.to_owned(), "1".to_owned())))

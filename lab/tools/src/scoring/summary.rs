@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The variable that makes a test print its summary.
 pub const SUMMARY: &str = "TINYKV_SUMMARY";
 
+/// The most bytes that libtest prints after a test. If more follow, the true summary was cut out of a long output.
+const TRAILER: usize = 2000;
+
 /// What the breach of a rule can do, from the most to the least harmful.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
@@ -18,8 +21,8 @@ pub enum Class {
     Conformance,
 }
 
-/// What a cause did to the runs of a test.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+/// What a cause did to the runs of a test, from the least to the most.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
     Continued,
@@ -61,9 +64,15 @@ impl Summary {
     /// Removes the last summary from the output of a test that has returned. An earlier one is a student's print.
     pub fn take(output: &mut String) -> Option<Self> {
         let (before, rest) = output.rsplit_once("\nsummary ")?;
-        let (json, after) = rest.split_once('\n')?;
+        let (json, after) = rest.split_once('\n').filter(|(_, after)| after.len() <= TRAILER)?;
         let summary = serde_json::from_str(json).ok()?;
         *output = format!("{before}{after}");
         Some(summary)
+    }
+
+    /// The part that decides the points.
+    pub fn without_text(&self) -> Self {
+        let causes = self.causes.iter().map(|it| Cause { sentence: None, report: String::new(), ..it.clone() });
+        Self { basic_failure: self.basic_failure.as_ref().map(|_| String::new()), causes: causes.collect() }
     }
 }

@@ -81,9 +81,10 @@ pub fn run(root: &Path, labs: &Labs, command: Command) -> Result<()> {
 /// The projects of this tree. A handout's come from its pack, because the grader ignores edits of points and limits.
 pub fn labs() -> Result<Labs> {
     let (mut labs, given) = (Labs::load()?, given::read(tree::root())?.unwrap_or_default());
+    let scoring = design::Track::scoring_in(tree::root(), &given)?;
     for project in &mut labs.design {
         if let Some(text) = given.get(&format!("{}{}/project.toml", design::DIRECTORY, project.suffix())) {
-            *project = design::ProjectFile::parse(text)?;
+            *project = Project { scoring, ..design::ProjectFile::parse(text)? };
         }
     }
     match given.get("labs.toml") {

@@ -7,6 +7,7 @@ use crate::{
     error::{Result, at},
     grade::view::Verdict,
     labs::Project,
+    test_project::{Run, summary},
     tree::{self, Scratch},
 };
 
@@ -22,10 +23,13 @@ pub fn check(lab: &Lab, project: &Project, tests: &[&crate::labs::Test]) -> Resu
         return refuse(format!("the grader discards your edits of {name}; undo them, or run `make submission`"));
     }
     let results = super::Results::load(lab, project);
-    let Some(test) = tests.iter().find(|test| results.passed(test) == Some(true)) else { return Ok(()) };
+    let mut credited = results.score(project).entries.into_iter().filter(|it| it.is_credited()).map(|it| it.test);
+    let Some(test) = credited.find(|test| tests.iter().any(|it| it.name == test.name)) else { return Ok(()) };
     let directory = lab.source_directories(project).concat();
-    match passing(lab, project, &[&format!("TEST={}", test.name), "SEED=0"])? {
-        Ok(names) if names.contains(&test.name) => Ok(()),
+    match run(lab, project, &[&format!("TEST={}", test.name), "SEED=0"])? {
+        Ok(run) if run.passed(&test.name) || results.passed(test) == Some(false) && run.score([test]).total() > 0 => {
+            Ok(())
+        }
         other => refuse(format!(
             "the grader takes only {directory}, with which {} fails\n{}",
             test.name,
@@ -34,8 +38,8 @@ pub fn check(lab: &Lab, project: &Project, tests: &[&crate::labs::Test]) -> Resu
     }
 }
 
-/// Runs a project's target in a copy with only what the grader takes. Returns the tests that pass, or why none ran.
-pub fn passing(lab: &Lab, project: &Project, arguments: &[&str]) -> Result<Verdict<Vec<String>>> {
+/// Runs a project's target in a copy with only what the grader takes. Returns the outcomes, or why no test ran.
+pub fn run(lab: &Lab, project: &Project, arguments: &[&str]) -> Result<Verdict<Run>> {
     let scratch = Scratch::claim(build::COPY)?;
     let copy = build::write(lab, &[lab.solution(project)], &scratch)?.folder().to_owned();
     // The pack has no programs.
@@ -49,5 +53,5 @@ pub fn passing(lab: &Lab, project: &Project, arguments: &[&str]) -> Result<Verdi
     if outcomes.is_empty() {
         return Ok(Err(String::from_utf8_lossy(&output.stderr).trim_end().to_owned()));
     }
-    Ok(Ok(outcomes.lines().filter_map(|line| line.strip_prefix("pass ")).map(str::to_owned).collect()))
+    Ok(Ok(summary::read(&outcomes)))
 }

@@ -12,7 +12,10 @@ use crate::{
     grade::given,
     labs::{Project, Test},
     markers::{Marked, Region, regions_in, tag_of},
-    stamp, tree,
+    scoring::{self, Score, Summary},
+    stamp,
+    test_project::Outcome,
+    tree,
 };
 
 /// Outside `target`, so that it outlives `cargo clean`.
@@ -35,6 +38,8 @@ struct Entry {
     code: String,
     /// The unwritten exercise that the test reached, as in `2AB: log::maybe_append`.
     stub: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<Summary>,
 }
 
 impl Results {
@@ -45,11 +50,12 @@ impl Results {
         Self { file, code: digest(lab, project), tests }
     }
 
-    /// Saves the outcome of a test that printed `output`.
-    pub fn record(&mut self, name: &str, passed: bool, output: &str) {
+    /// Saves the outcome of a test.
+    pub fn record(&mut self, name: &str, Outcome { passed, output, summary, .. }: &Outcome) {
         let stub = output.split_once("not yet implemented: ").map(|(_, rest)| rest.split_whitespace().take(2));
         let stub = stub.map(|words| Vec::from_iter(words).join(" "));
-        self.tests.insert(name.to_owned(), Entry { passed, code: self.code.clone(), stub });
+        let summary = summary.as_ref().map(Summary::without_text);
+        self.tests.insert(name.to_owned(), Entry { passed: *passed, code: self.code.clone(), stub, summary });
         self.save();
     }
 
@@ -90,14 +96,18 @@ impl Results {
         self.tests.get(&test.name).is_some_and(|entry| entry.stub == Some(format!("{}: {}", stub.tag, stub.name)))
     }
 
-    /// The points of the tests that passed.
+    /// The score of the last outcomes.
+    pub fn score<'a>(&'a self, project: &'a Project) -> Score<'a> {
+        Score::new(project.tests.iter().map(|test| {
+            let last = self.tests.get(&test.name).filter(|_| !self.is_void());
+            let summary = last.and_then(|it| it.summary.as_ref());
+            scoring::Entry { test, passed: last.is_some_and(|it| it.passed), summary }
+        }))
+    }
+
+    /// Its total.
     pub fn points(&self, project: &Project) -> u32 {
-        project
-            .tests
-            .iter()
-            .filter(|test| self.passed(test) == Some(true) && !self.is_void())
-            .map(|test| test.points)
-            .sum()
+        self.score(project).total()
     }
 }
 

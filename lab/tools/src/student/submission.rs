@@ -2,7 +2,7 @@
 //!
 //! Invariant: the score that it prints is that of the files in the archive.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
 use super::{Lab, Results, build, program};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     labs::Project,
     markers::tag_of,
     stamp,
-    test_project::graded,
+    test_project::{Outcome, graded},
     tree::{self, Scratch},
 };
 
@@ -65,24 +65,19 @@ pub fn run(lab: &Lab, ids: &[String]) -> Result<()> {
 fn score(lab: &Lab, project: &Project) -> Result<Verdict<u32>> {
     let mut results = Results::load(lab, project);
     let verdict = if lab.is_rust() {
-        let run = match build::run(lab, project, true, |runner| graded(runner, project, project.limit())) {
+        match build::run(lab, project, true, |runner| graded(runner, project, project.limit())) {
             Err(error @ (Error::DoesNotCompile { .. } | Error::TestsFailed(_) | Error::TestsDiffer { .. })) => {
                 Err(error.to_string())
             }
             run => Ok(run?),
-        };
-        run.map(|run| {
-            for test in &project.tests {
-                let outcome = run.of(&test.name).expect("invariant: every graded test has run");
-                results.record(&test.name, outcome.passed, &outcome.output);
-            }
-        })
+        }
     } else {
-        let record = |names: Vec<String>| {
-            project.tests.iter().for_each(|it| results.record(&it.name, names.contains(&it.name), ""))
-        };
-        program::passing(lab, project, &[])?.map(record)
+        program::run(lab, project, &[])?
     };
+    let verdict = verdict.map(|run| {
+        let unfinished = Outcome { passed: false, took: Duration::ZERO, output: String::new(), summary: None };
+        project.tests.iter().for_each(|it| results.record(&it.name, run.of(&it.name).as_ref().unwrap_or(&unfinished)));
+    });
     Ok(verdict.map(|()| results.points(project)).inspect_err(|_| results.void()))
 }
 

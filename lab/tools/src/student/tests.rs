@@ -9,6 +9,8 @@ use crate::{
     grade::{given, view::View},
     labs::Labs,
     markers::helpers,
+    scoring::tests::{example, with},
+    test_project::Outcome,
     tree,
 };
 
@@ -68,7 +70,8 @@ impl Handout {
     }
 
     fn record(&self, test: &str, passed: bool, output: &str) {
-        Results::load(&self.lab(), self.labs.project_of_test(test).unwrap()).record(test, passed, output);
+        let outcome = Outcome { passed, output: output.to_owned(), ..with(&[]) };
+        Results::load(&self.lab(), self.labs.project_of_test(test).unwrap()).record(test, &outcome);
     }
 
     fn next(&self) -> String {
@@ -170,6 +173,19 @@ fn results_are_stale_after_an_edit_of_their_project_or_an_earlier_one() {
     assert!(handout.edit("b()", "a()").page().contains("7 of 7     stale"));
     fs::write(handout.directory.path().join(".progress/2aa.json"), "{").unwrap();
     assert!(rows().starts_with("2aa 0 of 7 not run"));
+}
+
+#[test]
+fn results_keep_the_score_by_harm_and_those_without_summaries_still_load() {
+    let (handout, (project, run)) = (Handout::new(), example());
+    let results = || Results::load(&handout.lab(), &project);
+    let earlier = r#"{"t0":{"passed":true,"code":"c","stub":null},"t1":{"passed":false,"code":"c","stub":null}}"#;
+    tree::write(&handout.directory.path().join(".progress/design-p.json"), earlier).unwrap();
+    assert_eq!(results().points(&project), 20);
+    run.paths().for_each(|name| results().record(name, &run.of(name).unwrap()));
+    assert_eq!(results().points(&project), 83);
+    results().void();
+    assert_eq!(results().points(&project), 0);
 }
 
 #[test]

@@ -11,22 +11,28 @@ use std::{
 use super::{Program, Session, chosen, guard, run_each, settings, show_replay, show_shrunk, single::SLOWDOWN};
 pub use crate::student::Command as HandoutCommand;
 use crate::{
-    design::ProjectFile,
+    design::{ProjectFile, Track},
     error::{Result, at},
+    grade::given,
     labs::{Labs, Project},
     student::{self, Lab},
 };
 
-/// The design projects whose `project.toml` files have these texts.
+/// The design projects whose `project.toml` files have these texts. The tree in the working directory selects their
+/// scoring.
 pub fn labs(files: &[&str]) -> Result<Labs> {
-    Ok(Labs { design: files.iter().map(|text| ProjectFile::parse(text)).collect::<Result<_>>()?, ..Labs::default() })
+    let root = env::current_dir().map_err(at("."))?;
+    let scoring = Track::scoring_in(&root, &given::read(&root)?.unwrap_or_default())?;
+    let design = files.iter().map(|text| Ok(Project { scoring, ..ProjectFile::parse(text)? }));
+    Ok(Labs { design: design.collect::<Result<_>>()?, ..Labs::default() })
 }
 
 /// Does what [`super::run`] does.
 pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> {
     let labs = Labs::default();
     let lab = Lab::open(&env::current_dir().map_err(at("."))?, &labs)?.filter(|lab| !lab.is_rust());
-    let (tests, program) = (chosen(project, only, milestone)?, this_program()?);
+    let tests = chosen(project, only, milestone)?;
+    let program = Program { variables: project.scoring.variables(), ..this_program()? };
     println!("project {}: {}\n", project.id, project.title);
     let waiting = tests.iter().map(|test| (program.clone(), test.name.clone())).collect();
     let limit = super::limit_of(project).saturating_mul(SLOWDOWN);

@@ -66,9 +66,27 @@ pub fn read_with(output: &str, sources: &Sources) -> Complaint {
     if text.is_empty() {
         text.push("the test did not finish and printed nothing".to_owned());
     }
-    text.extend(last_printed(&lines[..printed]));
+    // The verdicts of a design test's lesser causes are not the student's prints.
+    text.extend(last_printed(lines[..printed].split(|line| is_verdict(line)).next().unwrap_or_default()));
     let Complaint { cause, exercise, .. } = reader.complaint;
     Complaint { cause: if cause.is_empty() { text[0].clone() } else { cause }, text: text.join("\n") + "\n", exercise }
+}
+
+/// The text of each verdict in a design test's output, the most harmful first.
+pub fn read_each(output: &str) -> Vec<String> {
+    let mut parts = vec![String::new()];
+    for line in output.split_inclusive('\n') {
+        if is_verdict(line) && parts[0].lines().any(is_verdict) {
+            parts.insert(0, String::new());
+        }
+        parts[0] += line;
+    }
+    parts.iter().map(|part| read(part).text).collect()
+}
+
+/// Whether a line of a verdict is one of a node's last inputs, or their heading.
+pub fn is_input(line: &str) -> bool {
+    line.starts_with("  the last inputs of ") || line.starts_with("    step ")
 }
 
 /// Whether a line of a verdict says how to look at the failure again.
@@ -204,6 +222,14 @@ mod tests {
         let complaint = complaint(&format!("a_2b  seed 0  DRIVER=sim ENGINE=mem\n{prints}{verdict}"));
         let start = format!("{verdict}the last 10 lines printed before the failure:\n  FAIL to append 490\n");
         assert!(complaint.text.starts_with(&start), "{}", complaint.text);
+    }
+
+    #[test]
+    fn several_verdicts_stay_apart() {
+        let [lesser, worst] = ["A", "B"].map(|id| format!("FAIL a_rpc  seed 0  step 9  {id}  (safety)\n  why\n"));
+        let output = format!("\nrunning 1 test\n{lesser}{worst}");
+        assert_eq!(read(&output).text, worst);
+        assert_eq!(read_each(&output), [worst, lesser]);
     }
 
     #[test]

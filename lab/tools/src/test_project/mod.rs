@@ -14,6 +14,7 @@ mod assertion;
 pub mod built_in;
 pub(crate) mod complaint;
 mod guard;
+pub(crate) mod losses;
 mod programs;
 mod progress;
 pub(crate) mod report;
@@ -22,7 +23,7 @@ pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod single;
 pub(crate) mod sources;
-mod summary;
+pub(crate) mod summary;
 pub(crate) mod suspects;
 mod syntax;
 
@@ -38,6 +39,7 @@ pub use self::{
 use crate::{
     error::{Error, Result},
     labs::{Labs, Project, Stage, Test, is_in_group},
+    scoring::SUMMARY,
     student::{self, Lab},
     tree,
 };
@@ -149,16 +151,17 @@ fn show_shrunk(name: &str, mut tests: Vec<(Program, String)>) -> Result<()> {
     tests.iter_mut().for_each(|(program, _)| program.variables.push(("SHRINK".to_owned(), "1".to_owned())));
     let failure = run_tests(tests, Duration::MAX)?.of(name).filter(|outcome| !outcome.passed);
     let passes = || Error::Usage(format!("{name} passes with this seed; use the seed in the report of its failure"));
-    print!("{}", complaint::read(&failure.ok_or_else(passes)?.output).text);
+    print!("{}", complaint::read_each(&failure.ok_or_else(passes)?.output).join("\n"));
     Ok(())
 }
 
-/// Compiles a graded test of the project, and finds it for each engine.
+/// Compiles a graded test of the project, and finds it for each engine. Its output is for a person, not for scoring.
 fn named(project: &Project, name: &str) -> Result<Vec<(Program, String)>> {
     Lab::open(tree::root(), &Labs::load()?)?.iter().try_for_each(student::build::touch_restored_files)?;
     let stage = stages(project)?.into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
     let mut tests = find_in(&Runner::here(), project, &stage.expect("invariant: every test is in a stage"))?;
     tests.retain(|(_, path)| name_of(path) == name);
+    tests.iter_mut().for_each(|(program, _)| program.variables.retain(|(name, _)| name != SUMMARY));
     Ok(tests)
 }
 

@@ -1,11 +1,12 @@
 //! What a student reads after `make test-project...`: a line for each test, one failure in full, the exercises that are
-//! most likely at fault, and the points.
+//! most likely at fault, and the points. A project that is scored by harm lists its causes instead of its failures.
 
 use std::path::Path;
 
 use super::suspects::{self, Symptoms};
 use super::{
     complaint::{self, Complaint, Tested},
+    losses::Losses,
     runner::Run,
     settings,
     single::Outcome,
@@ -14,11 +15,15 @@ use super::{
 use crate::{
     error::{Error, Result},
     labs::{Project, Test},
+    scoring::{Effect, Score, Scoring, Summary},
     tree, verdict,
 };
 
 /// How many lines of a failure are shown.
 const SCREEN: usize = 40;
+
+/// How many lines with a node's last inputs and with commands are shown beyond a limit.
+const KEPT: usize = 16;
 
 /// How many characters are shown of the cause of any other failure.
 const CAUSE: usize = 160;
@@ -28,12 +33,10 @@ const FIGURES: usize = 20;
 
 /// Prints the report, and fails unless all tests have passed.
 pub fn print(project: &Project, tests: &[&Test], run: &Run, tree: &Path) -> Result<()> {
-    let outcome = |test: &Test| run.of(&test.name).expect("invariant: every selected test has run");
-    let results: Vec<(&Test, Outcome)> = tests.iter().map(|&test| (test, outcome(test))).collect();
-    println!("{}", lines(project, &results, &Sources::of(tree))?.join("\n"));
-    println!();
-    let passed = results.iter().filter(|(_, outcome)| outcome.passed).count();
-    let (points, possible) = points(&results);
+    let score = run.score(tests.iter().copied());
+    println!("{}\n", lines(project, &score, run, &Sources::of(tree))?.join("\n"));
+    let passed = score.entries.iter().filter(|it| it.passed).count();
+    let (points, possible) = (score.total(), score.possible());
     let mut sum =
         format!("project {}: {passed} of {} tests passed, {points} of {possible} points", project.id, tests.len());
     if tests.len() < project.tests.len() {
@@ -50,14 +53,24 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run, tree: &Path) -> Resu
 }
 
 /// The report without its total.
-fn lines(project: &Project, results: &[(&Test, Outcome)], sources: &Sources) -> Result<Vec<String>> {
+fn lines(project: &Project, score: &Score, run: &Run, sources: &Sources) -> Result<Vec<String>> {
+    let outcome = |test: &Test| run.of(&test.name).expect("invariant: every selected test has run");
+    let results = Vec::from_iter(score.entries.iter().map(|it| (it.test, outcome(it.test))));
     let figures = results.iter().flat_map(|(_, outcome)| efficiency(outcome)).collect();
-    let mut sections = vec![table(results), figures];
+    let mut sections = vec![table(&results, &score.points), figures];
     let failures = results.iter().filter(|(_, outcome)| !outcome.passed);
     let mut failed: Vec<(&str, Complaint)> =
         failures.map(|(test, outcome)| (test.name.as_str(), complaint::read_with(&outcome.output, sources))).collect();
-    // A design project's tests are in the order in which a student should make them pass.
-    if let Some(at) = most_telling(&failed).map(|at| if project.is_design() { 0 } else { at }) {
+    if project.scoring == Scoring::Harm {
+        sections.extend(Losses::new(score, run).paragraphs());
+        // In a run of several tests, the first failure has shown what the student's code printed.
+        if let ([(_, Outcome { summary: Some(_), .. })], [(_, complaint)]) = (&results[..], &failed[..]) {
+            let printed = complaint.text.lines().skip_while(|line| !line.ends_with("printed before the failure:"));
+            sections.push(printed.map(str::to_owned).collect());
+        }
+    } else if let Some(at) = most_telling(&failed) {
+        // A design project's tests are in the order in which a student should make them pass.
+        let at = if project.is_design() { 0 } else { at };
         let complaint = |test: &Test| failed.iter().find(|(name, _)| *name == test.name).map(|(_, it)| it);
         let tested: Vec<Tested> = results.iter().map(|(test, _)| (test.name.as_str(), complaint(test))).collect();
         let suspects = name_suspects(project, &tested, sources)?;
@@ -69,17 +82,18 @@ fn lines(project: &Project, results: &[(&Test, Outcome)], sources: &Sources) -> 
 }
 
 /// A line for each test, and a heading for each milestone.
-fn table(results: &[(&Test, Outcome)]) -> Vec<String> {
+fn table(results: &[(&Test, Outcome)], points: &[u32]) -> Vec<String> {
     let width = results.iter().map(|(test, _)| test.name.len()).max().unwrap_or_default();
-    let mut lines = Vec::new();
+    let (mut lines, mut points) = (Vec::new(), points.iter());
     for milestone in results.chunk_by(|(one, _), (next, _)| one.milestone == next.milestone) {
         if !lines.is_empty() {
             lines.push(String::new());
         }
-        let (earned, possible) = points(milestone);
+        let earned: u32 = points.clone().take(milestone.len()).sum();
+        let possible: u32 = milestone.iter().map(|(test, _)| test.points).sum();
         lines.extend(milestone[0].0.milestone.iter().map(|title| format!("{title} ({earned} of {possible} points)")));
-        for (Test { name, title, points, .. }, outcome) in milestone {
-            let (earned, mark) = if outcome.passed { (*points, "pass") } else { (0, "FAIL") };
+        for ((Test { name, title, points, .. }, outcome), earned) in milestone.iter().zip(&mut points) {
+            let mark = if outcome.passed { "pass" } else { "FAIL" };
             let seconds = outcome.took.as_secs_f64();
             lines.push(format!("{earned:>4} of {points:<3} {mark} {seconds:>5.1} s  {name:<width$}  {title}"));
         }
@@ -87,15 +101,11 @@ fn table(results: &[(&Test, Outcome)]) -> Vec<String> {
     lines
 }
 
-/// The points earned, and the points possible.
-fn points(results: &[(&Test, Outcome)]) -> (u32, u32) {
-    let earned = results.iter().filter(|(_, outcome)| outcome.passed).map(|(test, _)| test.points).sum();
-    (earned, results.iter().map(|(test, _)| test.points).sum())
-}
-
-/// The efficiency figures that a passing test printed last.
+/// The efficiency figures that a test printed last, if its run reached the end. Otherwise they would be a student's.
 pub fn efficiency(outcome: &Outcome) -> Vec<String> {
-    let lines = outcome.output.lines().filter(|line| outcome.passed && line.starts_with("efficiency  "));
+    let has_continued = |it: &Summary| it.causes.iter().map(|it| it.effect).max() == Some(Effect::Continued);
+    let is_measured = outcome.passed || outcome.summary.as_ref().is_some_and(has_continued);
+    let lines = outcome.output.lines().filter(|line| is_measured && line.starts_with("efficiency  "));
     let mut lines: Vec<String> = lines.map(str::to_owned).collect();
     lines.split_off(lines.len().saturating_sub(FIGURES))
 }
@@ -143,17 +153,17 @@ fn screen(project: &Project, name: &str, complaint: &Complaint) -> Vec<String> {
     lines
 }
 
-/// The first `limit` lines of a complaint. The trace and the commands at the end of a verdict are never cut off.
+/// The first `limit` lines of a complaint. The last inputs, the trace and the commands of a verdict are never cut off.
 pub fn shortened(text: &str, limit: usize) -> Vec<String> {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    let (commands, omitted): (Vec<String>, Vec<String>) =
-        lines.split_off(limit.min(lines.len())).into_iter().partition(|line| complaint::is_command(line));
+    let is_kept = |line: &String| complaint::is_command(line) || complaint::is_input(line);
+    let (kept, omitted): (Vec<_>, Vec<_>) = lines.split_off(limit.min(lines.len())).into_iter().partition(is_kept);
     match omitted.len() {
         0 => {}
         1 => lines.extend(omitted),
         count => lines.push(format!("... and {count} more lines")),
     }
-    lines.extend(commands.into_iter().take(3));
+    lines.extend(kept.into_iter().rev().take(KEPT).rev());
     lines
 }
 
@@ -188,6 +198,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::scoring::{
+        Class,
+        tests::{example, with},
+    };
 
     fn complaint(cause: &str, text: String) -> Complaint {
         Complaint { cause: cause.to_owned(), text, exercise: None }
@@ -208,8 +222,34 @@ mod tests {
             output: output.to_owned(),
             summary: None,
         };
-        let results: Vec<_> = project.tests.iter().zip(tests.iter().map(outcome)).collect();
-        lines(&project, &results, &Sources::of(tree::root())).unwrap().join("\n")
+        let mut run = Run::default();
+        tests.iter().for_each(|test| run.add(test.0.to_owned(), outcome(test)));
+        lines(&project, &run.score(&project.tests), &run, &Sources::of(tree::root())).unwrap().join("\n")
+    }
+
+    #[test]
+    fn causes_come_safety_first_with_their_inputs_and_then_the_tests_that_earn_nothing() {
+        let (project, run) = example();
+        let shown = lines(&project, &run.score(&project.tests), &run, &Sources::default()).unwrap().join("\n");
+        let expected = [
+            "Milestone 2: M (61 of 80 points)\n  61 of 70  pass",
+            "cause 1: p-2 (safety) costs 15 points\n  rule: It must hold\n  shown by: t1\n  FAIL t  seed",
+            "more lines\n    the last inputs of node 1:\n      step 8: tick\n    trace   /x",
+            "cause 2: p-9 (liveness) costs nothing more",
+            "more lines\n    the last inputs of node 1:\n      step 8: tick\n    replay  again",
+            "cause 3: p-1 (conformance) costs 2 points",
+            "10 points lost in t3:\n  the test timed out after 1 s\n  rerun: make replay-test TEST=t3",
+            "Milestone 3: M does not work, which costs 20 points. Its basic run fails:\n  no leader",
+        ];
+        assert!(expected.iter().try_fold(&*shown, |rest, part| Some(rest.split_once(part)?.1)).is_some(), "{shown}");
+    }
+
+    #[test]
+    fn efficiency_is_shown_unless_the_run_ended_early() {
+        for (effect, lines) in [(Effect::Continued, 1), (Effect::Ended, 0), (Effect::Forfeited, 0)] {
+            let outcome = with(&[("p-1", Class::Conformance, effect)]);
+            assert_eq!(efficiency(&Outcome { output: "efficiency  score 9".to_owned(), ..outcome }).len(), lines);
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::{Outcome, Program, Run, Runner, find_in, limit_of, name_of, report, r
 use crate::{
     error::Result,
     labs::{Project, Test},
+    scoring::Scoring,
     student::{Lab, Results},
     tree,
 };
@@ -60,17 +61,25 @@ impl<'a> Session<'a> {
         if is_long && self.tests.len() > 1 && !outcome.passed && !std::mem::replace(&mut self.has_shown_failure, true) {
             report::first_failure(self.project, &name, &outcome, &self.tree);
         }
-        summary::record(&name, outcome.passed);
+        summary::record(&name, outcome.passed, outcome.summary.as_ref());
         self.run.add(path, outcome);
+        self.publish_points(&self.run);
         if let Some((results, outcome)) = self.results.as_mut().zip(self.run.of(&name)) {
-            results.record(&name, outcome.passed, &outcome.output);
+            results.record(&name, &outcome);
         }
     }
 
     /// Notes that the code is rejected or does not compile, so that no outcome holds for it.
     pub fn void(&mut self) {
-        self.tests.iter().for_each(|test| summary::record(&test.name, false));
+        self.tests.iter().for_each(|test| summary::record(&test.name, false, None));
+        self.publish_points(&Run::default());
         self.results.iter_mut().for_each(Results::void);
+    }
+
+    fn publish_points(&self, run: &Run) {
+        if self.project.scoring == Scoring::Harm {
+            summary::record_points(&run.score(self.tests.iter().copied()));
+        }
     }
 
     /// Prints the report, and fails unless all tests have passed.

@@ -138,8 +138,21 @@ mod tests {
         shell.current_dir(&directory).args(["-c", r#"printf '#!/bin/sh\n%s' "$0" >test && chmod +x test"#, script]);
         assert!(shell.status().unwrap().success());
         let (file, package) = (directory.path().join("test"), directory.path().to_owned());
-        let program = Program { name: String::new(), file, package, locked_in: false, variables: Vec::new(), guard };
+        let variables = crate::scoring::Scoring::Harm.variables();
+        let program = Program { name: String::new(), file, package, locked_in: false, variables, guard };
         run(&program, "test", Duration::from_secs(if script.contains("HEARTBEAT") { 2 } else { 20 })).unwrap()
+    }
+
+    #[test]
+    fn only_the_last_summary_of_a_test_that_returns_counts() {
+        let print = r#"printf '\nsummary {"basic_failure": %s, "causes": []}\n' null '"real"'"#;
+        let ending = |end: &str| outcome(&format!("{print}; {end}"), Guard::default());
+        let returned = ending("exit 101");
+        assert_eq!(returned.summary.unwrap().basic_failure.unwrap(), "real");
+        assert!(!returned.output.contains("real"));
+        for end in ["kill -KILL $$", "exit 123", "exit 0", "seq 2000; exit 101"] {
+            assert_eq!(ending(end).summary, None, "{end}");
+        }
     }
 
     #[test]

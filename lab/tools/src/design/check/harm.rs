@@ -69,3 +69,33 @@ impl Claim {
 fn head(report: &str) -> String {
     shortened(report, 8).iter().map(|line| format!("\n        {line:.400}")).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Class::*, *};
+    use crate::scoring::{
+        Effect::Ended,
+        tests::{missing, project, run, with},
+    };
+
+    #[test]
+    fn each_untrue_claim_is_a_problem() {
+        let (project, breach) = (project(&[60, 40]), |class| with(&[("p-1", class, Ended)]));
+        let mut unnamed = breach(Liveness);
+        unnamed.summary.as_mut().unwrap().causes[0].sentence = None;
+        for (harm, fails_basic_run, outcome, expected) in [
+            (Conformance, false, breach(Conformance), &[][..]),
+            (Safety, false, breach(Safety), &[]),
+            (Safety, true, missing(Liveness), &[]),
+            (Conformance, false, breach(Liveness), &["KEEPS LESS THAN 90%", "TOO HARMFUL"]),
+            (Liveness, false, breach(Safety), &["TOO HARMFUL"]),
+            (Liveness, false, missing(Liveness), &["KEEPS LESS THAN 50%", "FAILS THE BASIC RUN"]),
+            (Liveness, true, unnamed, &["FAILS NO BASIC RUN", "NO RULE"]),
+            (Safety, false, breach(Liveness), &["NO SAFETY CAUSE"]),
+        ] {
+            let found = Claim { harm, fails_basic_run }.problems(&run(&project, 0, &[outcome]).score(&project.tests));
+            assert_eq!(found.len(), expected.len(), "{found:?}");
+            assert!(found.iter().zip(expected).all(|(problem, start)| problem.starts_with(start)), "{found:?}");
+        }
+    }
+}

@@ -12,7 +12,7 @@ mod tests;
 use std::{fs, path::Path, process::Stdio};
 
 use super::{
-    Track,
+    DIRECTORY, Track,
     language::{Language, solution_directory},
 };
 use crate::{
@@ -79,6 +79,7 @@ fn files(language: &Language, platform: &str) -> Result<Snapshot> {
             files.texts.insert(name.clone(), pages::adapted(name, &read(name)?, language));
         }
     }
+    files.texts.insert(format!("{DIRECTORY}track.toml"), Track::load()?.scoring().setting() + "\n");
     let starters = ["rpc", "raft"].map(|project| format!("{top}starter/{project}/solution.{}", language.extension));
     if let Some(missing) = starters.into_iter().chain([pages::page_of(language)]).find(|name| !all.contains(name)) {
         return Err(Error::Usage(format!("{missing} is missing; docs/lab/languages.md lists what a language needs")));

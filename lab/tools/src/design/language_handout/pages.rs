@@ -14,7 +14,7 @@ pub fn page_of(language: &Language) -> String {
 
 /// Whether this file of the tree is a page of the language's handout.
 pub fn is_handed_out(name: &str, language: &Language) -> bool {
-    let is_shared = |page: &str| ["rpc", "raft", "protocol"].iter().any(|prefix| page.starts_with(prefix));
+    let is_shared = |page: &str| ["rpc", "raft", "protocol", "scoring"].iter().any(|prefix| page.starts_with(prefix));
     name.strip_prefix(DIRECTORY).is_some_and(is_shared) || name == page_of(language)
 }
 

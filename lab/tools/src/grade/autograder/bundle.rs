@@ -12,6 +12,7 @@ use std::{
 
 use zip::{ZipWriter, write::SimpleFileOptions};
 
+use super::VISIBLE;
 use crate::{
     design::language::Language,
     error::{Error, Result, at},
@@ -30,13 +31,14 @@ const SCRIPTS: [&str; 2] = ["setup.sh", "run_autograder"];
 const ZIP: &str = "autograder.zip";
 
 /// Writes the bundle into `out`, which must be new or empty.
-pub fn write(selection: &Selection, minutes: u32, out: &Path) -> Result<()> {
+pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) -> Result<()> {
     // Each edition needs a build of its own, so the earlier one is accepted only on request.
     let edition = selection.edition.as_deref().unwrap_or("2");
     let editions = Editions::new(tree::root(), Some(edition))?;
     let commit = (editions.accepted() == [Edition::First]).then(|| editions.first_commit());
     let edition = commit.map_or_else(|| edition.to_owned(), |commit| format!("1:{commit}"));
-    let mut files = vec![("settings.sh".to_owned(), settings(selection, &edition, minutes)?.into_bytes(), 0o644)];
+    let settings = settings(selection, &edition, minutes, visibility)?;
+    let mut files = vec![("settings.sh".to_owned(), settings.into_bytes(), 0o644)];
     subset::must_be_empty(out)?;
     if let Some(commit) = commit {
         editions.course(Edition::First)?;
@@ -65,13 +67,19 @@ pub fn write(selection: &Selection, minutes: u32, out: &Path) -> Result<()> {
     };
     let (projects, language) = (selection.projects.join(", "), selection.language.as_deref().unwrap_or("rust"));
     println!("it grades {projects} in {language} with {seeds}, and needs a timeout of {minutes} minutes");
+    if visibility != VISIBLE {
+        println!("students see those results {visibility}; the public seeds run too, in up to half of the time");
+    }
     println!("docs/lab/gradescope.md recommends a container size and MINUTES for each kind of assignment");
     Ok(())
 }
 
 /// `settings.sh`, which both scripts read.
-fn settings(selection: &Selection, edition: &str, minutes: u32) -> Result<String> {
+fn settings(selection: &Selection, edition: &str, minutes: u32, visibility: &str) -> Result<String> {
     settings::check()?;
+    if visibility != VISIBLE && env::var_os("SEEDS").is_none() {
+        return Err(Error::Usage(format!("VISIBILITY={visibility} needs seeds to hide, as in SEEDS=5000..5050")));
+    }
     let labs = Labs::load()?;
     let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
     let ids = ids.map(|id| Ok(&*labs.any_project(id)?.id)).collect::<Result<Vec<_>>>()?;
@@ -92,6 +100,7 @@ fn settings(selection: &Selection, edition: &str, minutes: u32) -> Result<String
          selection=(--projects \"$projects\" --language \"$language\" --edition {edition})\n\
          tasks=({tasks})\n\
          {seeds}\n\
+         visibility={visibility}\n\
          minutes={minutes}\n\
          memory= # in MiB; by default the container's limit\n"
     ))
