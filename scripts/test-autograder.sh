@@ -68,7 +68,8 @@ test_rust() {
   submit_with_restart 'panic!()'
   sed -i 's/^visibility=.*/visibility=after_due_date/' "$root/source/settings.sh"
   grade "hidden seeds" 'partial("SEED=500[01]") and possible == 100 and
-    (del(.tests[] | select(.visibility == "after_due_date")) | tostring | test("SEED=") and (test("SEED=500[01]") | not))'
+    (del(.tests[] | select(.visibility == "after_due_date")) | tostring |
+      test("SEED=") and (test("SEED=500[01]") | not))'
   sed -i 's/^visibility=.*/visibility=visible/' "$root/source/settings.sh"
   submit_with_restart 'misspelt()'
   grade "a compile error" 'rejected("misspelt")'

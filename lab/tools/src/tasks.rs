@@ -118,7 +118,7 @@ pub enum Command {
         #[arg(long, requires = "mistakes")]
         quick: bool,
     },
-    /// Check that the design projects' tests accept the reference solutions, and reject starters and typical mistakes.
+    /// Check that the design projects' tests accept the reference solutions, and score typical mistakes by their harm.
     #[cfg(feature = "upkeep")]
     CheckDesign {
         /// The projects to check, such as `design-raft` (default: all, and the handouts).

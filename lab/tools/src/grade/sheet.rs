@@ -249,7 +249,7 @@ impl Display for Sheet {
             let Graded { id, title, points, possible, .. } = project;
             writeln!(formatter, "\nproject {id}: {title}, {points} of {possible} points")?;
             let lines = [project.lines(), project.answer_lines()].concat();
-            lines.iter().try_for_each(|line| writeln!(formatter, "  {}", printable(line)))?;
+            lines.iter().try_for_each(|line| writeln!(formatter, "{}", format!("  {}", printable(line)).trim_end()))?;
         }
         Ok(())
     }

@@ -31,8 +31,8 @@ use crate::{
 pub const SCRATCH: &str = "check-design";
 
 /// Checks the projects with these ids, or all projects and the handouts. `only` narrows the check to `rules`, `handouts`,
-/// `alternatives`, or the mistakes and alternatives that mention one of its texts. With `quick`, a mistake runs only the
-/// tests that its bounds need.
+/// `alternatives`, or the mistakes and alternatives that mention one of its texts. With `quick`, a mistake runs only
+/// the tests that its bounds need.
 pub fn run(ids: &[String], only: Option<&str>, quick: bool) -> Result<()> {
     let mut projects = Labs::load()?.design;
     if let Some(id) = ids.iter().find(|id| projects.iter().all(|project| project.id != **id)) {
