@@ -33,17 +33,19 @@ pub(crate) struct Cause {
 }
 
 impl Cause {
-    /// The cause as the grader reads it, with at most `length` bytes of its report besides the commands.
+    /// The cause as the grader reads it. A report of over `length` characters loses its middle, because the last inputs
+    /// and the commands are at its end.
     pub fn to_json(&self, length: usize) -> Value {
-        let commands = ["\n  trace   ", "\n  replay  "].iter().find_map(|label| self.report.rfind(label));
-        let (facts, commands) = self.report.split_at(commands.unwrap_or(self.report.len()));
-        let end = facts.char_indices().map(|(at, _)| at).find(|&at| at >= length);
+        let mut report = Vec::from_iter(self.report.chars());
+        if report.len() > length {
+            report.splice(length / 2..report.len() - length / 2, " ... ".chars());
+        }
         json!({
             "rule": self.rule.id,
             "class": self.rule.class.name(),
             "sentence": self.rule.sentence,
             "effect": format!("{:?}", self.effect).to_lowercase(),
-            "report": end.map_or_else(|| self.report.clone(), |end| format!("{}...{commands:.1000}", &facts[..end])),
+            "report": String::from_iter(report),
         })
     }
 }

@@ -26,8 +26,9 @@ const STEPS_OF_FAILURES: u64 = 400_000;
 const STEPS_OF_A_START: u64 = 500;
 const MOST_CRASHES: u64 = 10;
 
-/// The bytes that the reports in a summary share. The grader keeps the last 64 KiB of a test's output.
-const REPORT_BYTES: usize = 24_000;
+/// The grader keeps the last 64 KiB of a test's output, so a summary takes the first length of reports that fits.
+const SUMMARY_BYTES: usize = 60_000;
+const REPORT_LENGTHS: [usize; 4] = [8000, 3000, 1000, 0];
 
 /// A graded test.
 pub struct Test {
@@ -199,8 +200,11 @@ impl Graded<'_> {
         causes.found.iter().rev().for_each(|cause| println!("{}", cause.report));
         if settings.summary != Summary::None {
             let basic_failure = basic.err().map(|broken| format!("{}: {:.1500}", broken.id, broken.facts()));
-            let found = Vec::from_iter(causes.found.iter().map(|it| it.to_json(REPORT_BYTES / causes.found.len())));
-            println!("\nsummary {}", json!({ "basic_failure": basic_failure, "causes": found }));
+            let summaries = REPORT_LENGTHS.into_iter().map(|length| {
+                let found = Vec::from_iter(causes.found.iter().map(|cause| cause.to_json(length)));
+                json!({ "basic_failure": basic_failure, "causes": found }).to_string()
+            });
+            println!("\nsummary {}", summaries.min_by_key(|it| it.len() > SUMMARY_BYTES).unwrap_or_default());
         }
         ExitCode::FAILURE
     }
