@@ -62,7 +62,7 @@ const PHASES: &[Row] = &[
     (6, "a leader that has removed itself", |script| {
         lead(script)?;
         let index = script.cluster.must_change(NODE, RemoveNode, NODE)?;
-        script.commit_with(&supporters(script), index).and_then(|()| script.idle(SOON))
+        script.commit_with(&script.majority(), index).and_then(|()| script.idle(SOON))
     }),
     (7, "a leader with a pending read", |script| lead(script).and_then(|()| script.cluster.read(NODE).map(drop))),
     (7, "a follower with a pending read", |script| script.cluster.read(NODE).map(drop)),

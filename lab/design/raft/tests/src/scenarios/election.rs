@@ -34,7 +34,7 @@ pub fn votes_once_per_term(world: &mut World<Event>, start: Start) -> Checked {
     script.ask_vote(request(2, 10), true, "again to the candidate that has it")?;
     script.beat(Peer::new(2, 10, &[]).heartbeat(0))?;
     script.ask_vote(vote_request(3, 10, 0, 0), false, "to a rival of the leader that it has elected")?;
-    script.ask_vote(request(3, 20), true, "in a new term")?;
+    script.ask_vote(vote_request(3, 20, 0, 0), true, "in a new term")?;
     let term = script.await_campaign(2)?;
     script.ask_vote(request(3, term), false, "in a term in which it is a candidate")?;
     script.beat(Peer::new(2, term, &[]).heartbeat(0))?;
