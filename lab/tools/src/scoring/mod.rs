@@ -163,6 +163,8 @@ impl<'a> Score<'a> {
     fn prices(&self) -> Vec<u32> {
         let credited = self.total();
         let (mut previous, mut allowance) = (None, (credited * CONFORMANCE_LIMIT / 100).max(1));
+        let half = credited.div_ceil(2);
+        let mut left = half;
         let price = |Charge { cause, .. }: &Charge| {
             if self.showing(&cause.rule).is_empty() {
                 return 0;
@@ -173,11 +175,14 @@ impl<'a> Score<'a> {
                 Class::Conformance => (2, 1),
             };
             let percent = if previous.replace(cause.class) == Some(cause.class) { further } else { first };
-            let mut price = ((credited * percent + 50) / 100).max(self.hidden_by(&cause.rule)).max(1);
+            let alone = ((credited * percent + 50) / 100).max(self.hidden_by(&cause.rule));
+            // Without this discount, solutions with many bugs would tie at half, and a fix would earn nothing.
+            let mut price = (alone * left).div_ceil(half.max(1)).max(1);
             if cause.class == Class::Conformance {
                 price = price.min(allowance);
                 allowance -= price;
             }
+            left = left.saturating_sub(price);
             price
         };
         self.charges.iter().map(price).collect()

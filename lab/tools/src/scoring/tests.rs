@@ -70,7 +70,7 @@ fn score(first: usize, outcomes: &[Outcome]) -> (Vec<u32>, Vec<u32>) {
 
 #[test]
 fn a_cause_costs_by_its_class_however_many_tests_show_it() {
-    for (class, costs) in [(Safety, [30, 10]), (Liveness, [10, 6]), (Conformance, [4, 2])] {
+    for (class, costs) in [(Safety, [30, 7]), (Liveness, [10, 6]), (Conformance, [4, 2])] {
         for tests in [1, 10] {
             assert_eq!(score(0, &vec![with(&[("a", class, Continued), ("b", class, Continued)]); tests]).1, costs);
         }
@@ -90,7 +90,15 @@ fn a_cost_spills_evenly_and_reaches_earlier_milestones_only_for_the_cap() {
 #[test]
 fn an_ended_test_counts_for_its_worst_ending_cause() {
     assert_eq!(score(0, &vec![with(&[("a", Liveness, Ended)]); 8]).1, [40]);
-    assert_eq!(score(0, &vec![with(&[("a", Liveness, Ended), ("PANIC", Liveness, Crashed)]); 8]).1, [80, 6]);
+    assert_eq!(score(0, &vec![with(&[("a", Liveness, Ended), ("PANIC", Liveness, Crashed)]); 8]).1, [80, 2]);
+}
+
+#[test]
+fn each_fix_earns_points_even_among_many_bugs() {
+    let rules = Vec::from_iter((0..12).map(|number| format!("p-{number}")));
+    let causes = Vec::from_iter(rules.iter().map(|rule| (rule.as_str(), Safety, Ended)));
+    let totals = (0..=12).map(|bugs| score(0, &[with(&causes[..bugs])]).0.iter().sum::<u32>());
+    assert!(totals.is_sorted_by(|fewer, more| fewer > more));
 }
 
 #[test]
