@@ -170,6 +170,8 @@ impl Graded<'_> {
                 _ if ending.broken.is_crash() => STEPS_OF_FAILURES / MOST_CRASHES,
                 _ => steps,
             };
+        } else if run.world.breaches.iter().any(|breach| breach.broken.id == "LOOP") {
+            spent.failed += steps;
         }
         spent.failed < STEPS_OF_FAILURES && settings.most_steps.is_none_or(|most| spent.all < most)
     }

@@ -25,14 +25,14 @@ pub fn run(name: &'static str, start: Start) -> ExitCode {
         "m2_everything_under_faults_mixed" => scenarios::everything_under_faults,
         _ => panic!("there is no test {name}; add it to `run`"),
     };
-    // A test can earn a part of its points if the Raft milestone that it is about works while the solution leads.
-    let milestone = match name {
-        "m1_each_wins_an_election_mixed" => 2,
-        "m1_snapshots_cross_mixed" | "m2_replicates_under_faults_mixed" => 4,
-        "m1_conf_changes_cross_mixed" => 6,
-        "m1_transfers_and_reads_mixed" => 7,
-        _ => 8,
+    // A test can earn a part of its points if the Raft milestones that it needs work while the solution leads.
+    let milestones: &[u64] = match name {
+        "m1_each_wins_an_election_mixed" => &[2],
+        "m1_snapshots_cross_mixed" | "m2_replicates_under_faults_mixed" => &[4, 5],
+        "m1_conf_changes_cross_mixed" => &[5, 6],
+        "m1_transfers_and_reads_mixed" => &[5, 7],
+        _ => &[8],
     };
-    let basic_run = |world: &mut _| basic_run(world, start, milestone, Some(1));
+    let basic_run = |world: &mut _| basic_run(world, start, milestones, Some(1));
     Test { name, invariants: INVARIANTS }.graded(&SPECIFICATION, basic_run).each_seed(|world| scenario(world, start))
 }

@@ -13,6 +13,7 @@ use crate::SPECIFICATION;
 use crate::cluster::{Cluster, Event, TICK};
 use crate::progress::{LONGEST_TIMEOUT, PATIENCE};
 use crate::script::is_from_leader;
+use crate::size::BURST;
 
 const FIRST_EXTENSION: u64 = 4;
 const LAST_MILESTONE: u64 = 8;
@@ -26,7 +27,7 @@ thread_local! {
 /// points. The last milestone needs them all.
 pub(crate) fn without_skipped<T>(test: &Test, start: Start, milestone: u64, work: impl FnOnce() -> T) -> T {
     let is_missing =
-        |&earlier: &u64| !test.graded(&SPECIFICATION, |world| basic_run(world, start, earlier, None)).works();
+        |&earlier: &u64| !test.graded(&SPECIFICATION, |world| basic_run(world, start, &[earlier], None)).works();
     SKIPPED.set((FIRST_EXTENSION..milestone).filter(|_| milestone < LAST_MILESTONE).filter(is_missing).collect());
     let result = work();
     SKIPPED.take();
@@ -38,13 +39,13 @@ pub(crate) fn uses(milestone: u64, feature: u64) -> bool {
     feature <= milestone && !SKIPPED.with_borrow(|skipped| skipped.contains(&feature))
 }
 
-/// The basic run of a milestone. With `first_leader`, elections are repeated until that node wins.
-pub fn basic_run(world: &mut World<Event>, start: Start, milestone: u64, first_leader: Option<u64>) -> Checked {
+/// The basic runs of these milestones. With `first_leader`, elections are repeated until that node wins.
+pub fn basic_run(world: &mut World<Event>, start: Start, milestones: &[u64], first_leader: Option<u64>) -> Checked {
     let cluster = &mut Cluster::judging_outcomes(world, start, &[1, 2, 3])?;
     let features = [elects, replicates, recovers, compacts, transfers, changes_voters, reads];
     let mut chosen = (1..)
         .zip(features)
-        .filter(|(own, _)| *own == milestone || milestone == LAST_MILESTONE && *own >= FIRST_EXTENSION);
+        .filter(|(own, _)| milestones.contains(own) || milestones.contains(&LAST_MILESTONE) && *own >= FIRST_EXTENSION);
     chosen.try_for_each(|(_, feature)| {
         first_leader.map_or(Ok(()), |id| elect(cluster, id))?;
         feature(cluster)
@@ -66,14 +67,15 @@ fn elect(cluster: &mut Cluster, id: u64) -> Checked {
 
 /// The node to whose heartbeats or entries another node has responded last.
 fn leader(cluster: &Cluster) -> Option<u64> {
-    let sent = || cluster.last_sent.values().map(|(_, message)| message);
+    let sent = || cluster.last_sent.iter().filter(|(id, (_, it))| it.from == **id).map(|(_, (_, message))| message);
     let last = sent().filter(|it| is_from_leader(it)).max_by_key(|it| it.term)?;
     let mut responses = sent().filter(|it| matches!(it.msg_type(), MsgAppendResponse | MsgHeartbeatResponse));
     responses.any(|it| it.to == last.from).then_some(last.from)
 }
 
 fn elects(cluster: &mut Cluster) -> Checked {
-    cluster.wait("L-LEADER", "a node to lead, and another to respond to it", PATIENCE, |it| leader(it).is_some())
+    let is_elected = |it: &Cluster| leader(it).is_some_and(|id| it.node(id).has_received_a_vote());
+    cluster.wait("L-LEADER", "a node to win a vote and lead, and another to respond to it", PATIENCE, is_elected)
 }
 
 /// Proposes commands until all running nodes have applied a new one. Returns the node that accepted the last.
@@ -104,10 +106,17 @@ fn recovers(cluster: &mut Cluster) -> Checked {
 }
 
 fn compacts(cluster: &mut Cluster) -> Checked {
-    commit(cluster)?;
-    (1..=3).try_for_each(|id| cluster.compact(id))?;
-    commit(cluster)?;
-    cluster.wait("L-SNAPSHOT", "a node to write a snapshot", 0, |it| (1..=3).any(|id| it.node(id).view.truncated > 0))
+    // A node may wait for its log to grow.
+    for burst in [0, 20, BURST, BURST, BURST, BURST] {
+        let leader = commit(cluster)?;
+        (0..burst).try_for_each(|_| cluster.propose(leader).map(drop))?;
+        commit(cluster)?;
+        (1..=3).try_for_each(|id| cluster.compact(id))?;
+        if (1..=3).any(|id| cluster.node(id).view.truncated > 0) {
+            return replicates(cluster);
+        }
+    }
+    Err(cluster.stuck("L-SNAPSHOT", "no node has written a snapshot in `compact`"))
 }
 
 /// Several transfers in a row do not succeed by chance.
@@ -116,6 +125,11 @@ fn transfers(cluster: &mut Cluster) -> Checked {
         let first = commit(cluster)?;
         let target = cluster.voters_except(first)[0];
         cluster.transfer_leader(first, target)?;
+        if !cluster.run_until(2 * LONGEST_TIMEOUT, |it| leader(it) == Some(target))? {
+            // The leader may be waiting for an acknowledgement.
+            cluster.propose(first)?;
+            cluster.transfer_leader(first, target)?;
+        }
         let what = format!("node {target} to take over from node {first}");
         cluster.wait("L-CONF", &what, 2 * LONGEST_TIMEOUT, |it| leader(it) == Some(target))?;
     }

@@ -58,7 +58,7 @@ pub fn run(name: &'static str, start: Start) -> ExitCode {
     };
     let milestone = name[1..2].parse().expect("a test's name starts with its milestone");
     let test = Test { name, invariants: INVARIANTS };
-    let graded = test.graded(&SPECIFICATION, |world| basic_run(world, start, milestone, None));
+    let graded = test.graded(&SPECIFICATION, |world| basic_run(world, start, &[milestone], None));
     basic::without_skipped(&test, start, milestone, || match scenario {
         Scenario::Seeded(scenario) => graded.each_seed(|world| scenario(world, start)),
         Scenario::Measured(scenario) => graded.efficiency(|world| scenario(world, start)),

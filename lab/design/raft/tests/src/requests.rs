@@ -112,6 +112,7 @@ impl Cluster<'_> {
         };
         let is_first = self.observer.ledger.proposed.insert((index, node.view.term));
         match entry {
+            None if !node.leads() => self.record(broken("raft-51", "does not lead, and has dropped it")),
             None if index > node.view.last => self.record(broken("raft-23", "has not written it")),
             _ if !node.leads() => return Err(broken("raft-52", "does not lead")),
             _ if !is_first => return Err(broken("raft-53", "has accepted another one there")),

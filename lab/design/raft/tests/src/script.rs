@@ -402,7 +402,15 @@ impl<'a> Script<'a> {
             script.inbox.iter().any(|sent| is_from_leader(sent) && sent.term == script.term).then_some(())
         };
         let has_led = self.poll(SOON + HEARTBEAT_TICKS, has_led)?.is_some();
-        self.require("raft-39", "lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
+        self.require("raft-2", "lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
+    }
+
+    /// The new leader must have its empty entry at `index`. Otherwise a command takes its place.
+    pub fn expect_empty_entry(&mut self, index: u64) -> Checked {
+        let empty = Entry { index, term: self.term, ..Entry::default() };
+        let found = self.poll(1, |script| (script.node().disk.written.entry(index) == Some(&empty)).then_some(()))?;
+        self.check("raft-50", "append an empty entry when it becomes the leader", found.is_some())?;
+        if self.node().view.last < index { self.cluster.must_propose(NODE).map(drop) } else { Ok(()) }
     }
 
     /// Elects the node with these votes when it next campaigns.

@@ -36,6 +36,8 @@ pub fn message(message: &Message) -> String {
 }
 
 pub fn message_fields(message: &Message) -> Fields {
+    let read = message.entries.first().filter(|_| message.msg_type() != MsgAppend);
+    let context = read.map_or(&message.context, |entry| &entry.data);
     vec![
         ("type", message.msg_type().as_str_name().into()),
         ("term", message.term.into()),
@@ -44,8 +46,8 @@ pub fn message_fields(message: &Message) -> Fields {
         ("entries", (message.entries.len() as u64).into()),
         ("commit", message.commit.into()),
         ("reject", u64::from(message.reject).into()),
-        // Rounds of heartbeats differ in nothing else, and must not be taken for a loop.
-        ("context_digest", if message.context.is_empty() { 0 } else { digest(&message.context) % 1_000_000 }.into()),
+        // Reads and rounds of heartbeats differ in nothing else, and must not be taken for a loop.
+        ("context_digest", if context.is_empty() { 0 } else { digest(context) % 1_000_000 }.into()),
     ]
 }
 

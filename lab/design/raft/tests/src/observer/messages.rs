@@ -92,7 +92,7 @@ impl Observer {
             {
                 let reason = format!("its log ends with index {} of term {}", node.view.last, log.last_term());
                 let is_modest = (message.log_term, message.index) < (log.last_term(), node.view.last);
-                self.record(violation("D-MESSAGE", if is_modest { "raft-31" } else { "raft-34" }, message, reason))
+                self.record(violation("D-MESSAGE", if is_modest { "raft-3" } else { "raft-34" }, message, reason))
             }
             // Any node may start an election at any time.
             MsgTimeoutNow if !node.leads() => {
@@ -114,6 +114,11 @@ impl Observer {
     /// Checks the form of a message, and supplies its sender and term if it lacks them, so that the run shows what else
     /// is wrong. Returns whether the message can be delivered.
     pub(crate) fn repair(&mut self, id: u64, message: &mut Message) -> bool {
+        // A Raft that cannot elect or replicate without repairs does not work.
+        let essential = [MsgRequestVote, MsgRequestVoteResponse, MsgAppend, MsgAppendResponse];
+        if self.only_outcomes && essential.contains(&message.msg_type()) {
+            return true;
+        }
         let (from, node) = (std::mem::replace(&mut message.from, id), &self.nodes[&id]);
         let mut record = |rule, message: &Message, reason: &str| {
             self.recorded.push(violation("D-MESSAGE", rule, message, reason));
@@ -190,7 +195,7 @@ impl Observer {
             (MsgAppend, _) if !is_from_log() => {
                 let reason = "`index`, `log_term` and `entries` are not an entry of its log and the entries after it";
                 // No follower has an entry of term 0, so each rejects that message.
-                (if message.log_term == 0 && message.index > 0 { "raft-64" } else { "raft-54" }, reason.to_owned())
+                (if message.log_term == 0 && message.index > 0 { "raft-3" } else { "raft-54" }, reason.to_owned())
             }
             (MsgAppend, _) if message.index + message.entries.len() as u64 > log.last_index() => {
                 ("raft-23", format!("the log that it has written ends at index {}", log.last_index()))

@@ -92,6 +92,10 @@ impl Observed {
         self.view.role == PeerRole::Leader
     }
 
+    pub(crate) fn has_received_a_vote(&self) -> bool {
+        !self.votes.is_empty() || !self.late_votes.is_empty()
+    }
+
     /// The indexes of the conf changes in its log that it has not applied.
     pub(crate) fn pending_conf_changes(&self) -> Vec<u64> {
         let is_change = |&index: &u64| self.disk.written.entry(index).and_then(conf_change).is_some();

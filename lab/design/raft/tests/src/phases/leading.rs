@@ -3,7 +3,7 @@
 use design_harness::Checked;
 use raft_interface::ELECTION_TICKS;
 use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
-use raft_interface::eraftpb::{Entry, Message, MessageType::*};
+use raft_interface::eraftpb::{Message, MessageType::*};
 
 use super::{leads, propose_slowly, supporters};
 use crate::cluster::TICK;
@@ -105,24 +105,20 @@ fn wins(script: &mut Script) -> Checked {
     let (term, peers, quorum) = (script.await_campaign(2)?, script.peers(), quorum(script));
     for &peer in &peers[1..] {
         let is_request = |sent: &Message| (sent.msg_type(), sent.to, sent.term) == (MsgRequestVote, peer, term);
-        let request = script.expect("raft-31", &format!("ask node {peer} for its vote too"), SOON, is_request)?;
-        script.check(
-            "raft-96",
-            "leave the context empty in an election after a timeout",
-            request.context.is_empty(),
-        )?;
+        script.tolerate(|script| {
+            let request = script.expect("raft-31", &format!("ask node {peer} for its vote too"), SOON, is_request)?;
+            script.check(
+                "raft-96",
+                "leave the context empty in an election after a timeout",
+                request.context.is_empty(),
+            )
+        })?;
     }
     quorum[1..].iter().chain(&outsiders(script)).for_each(|&id| script.send(message(MsgRequestVoteResponse, id, term)));
     script.idle(1)?;
-    let empty = Entry { index: script.node().view.last + 1, term, ..Entry::default() };
+    let index = script.node().view.last + 1;
     script.grant(&quorum[..1])?;
-    let has_empty =
-        script.poll(1, |script| (script.node().disk.written.entry(empty.index) == Some(&empty)).then_some(()))?;
-    script.check(
-        "raft-50",
-        "append an empty entry when it becomes the leader",
-        has_empty.is_some() || script.milestone < 2,
-    )
+    if script.milestone >= 2 { script.expect_empty_entry(index) } else { Ok(()) }
 }
 
 /// R-COMMIT-QUORUM fails if the node commits before the last acknowledgement, or before its own sync.
@@ -176,7 +172,7 @@ fn aborts_a_transfer(script: &mut Script) -> Checked {
     };
     wait(script, ELECTION_TICKS - 1)?;
     let accepted = script.cluster.propose(NODE)?;
-    script.check("raft-89", "reject proposals for at least 10 ticks of a transfer", accepted.is_none())?;
+    script.check("raft-92", "reject proposals for at least 10 ticks of a transfer", accepted.is_none())?;
     wait(script, TIMEOUT)?;
     script.expect_aborted_transfer()
 }

@@ -153,6 +153,7 @@ fn leads(script: &Script) -> bool {
 
 fn lead(script: &mut Script) -> Checked {
     script.elect(&supporters(script))?;
+    script.expect_empty_entry(at(script, 7))?;
     script.commit_with(&supporters(script), at(script, 7))?;
     if script.cluster.size == Size::Long {
         script.cluster.load(NODE)?;

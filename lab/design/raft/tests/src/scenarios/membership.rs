@@ -7,6 +7,7 @@ use raft_interface::eraftpb::{Message, MessageType::*};
 
 use crate::basic::uses;
 use crate::cluster::{Cluster, Event};
+use crate::progress::PATIENCE;
 use crate::script::{NODE, Peer, SOON, Script, TIMEOUT, is_campaign, message, vote_request};
 use crate::workload::{ALL_FAULTS, Request};
 
@@ -14,6 +15,7 @@ use crate::workload::{ALL_FAULTS, Request};
 pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
     script.elect(&[2])?;
+    script.expect_empty_entry(1)?;
     script.commit_with(&[2], 1)?;
     let addition = script.cluster.must_change(NODE, AddNode, 4)?;
     script.cluster.load(NODE)?;
@@ -129,7 +131,10 @@ pub fn grows_and_shrinks(world: &mut World<Event>, start: Start) -> Checked {
         cluster.await_applied(&[leader], index)?;
         if removed == leader {
             // A removed leader keeps running until it has a successor.
-            cluster.await_leader(&cluster.voters())?;
+            if !cluster.run_until(PATIENCE, |cluster| cluster.leader_of(&cluster.voters()).is_some())? {
+                let what = format!("for 10 s after the removal of node {leader}, none of the voters led the others");
+                cluster.record(cluster.stuck("L-LEADER", what).rule("raft-106"));
+            }
         }
         cluster.shut_down(removed)?;
     }

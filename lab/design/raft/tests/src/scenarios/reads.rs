@@ -16,8 +16,8 @@ pub fn leader_confirms_reads(world: &mut World<Event>, start: Start) -> Checked 
     let mut script = Script::of_at_least(world, start, 2)?;
     let (peers, majority) = (script.peers(), script.majority());
     let earlier = Peer::new(2, 10, &[10, 10]);
-    script.replicate(earlier.append(0, 2, 0), &[2], "for new entries")?;
     script.commit(&earlier, 2);
+    script.replicate(earlier.append(0, 2, 1), &[2], "for new entries")?;
     script.elect(&majority)?;
     let early = script.cluster.read(NODE)?;
     script.send(read_request(2, script.term, "early"));
@@ -30,6 +30,7 @@ pub fn leader_confirms_reads(world: &mut World<Event>, start: Start) -> Checked 
     script.forbid("raft-113", "serve no forwarded read before that either", 0, |sent| {
         sent.msg_type() == MsgReadIndexResp
     })?;
+    script.expect_empty_entry(3)?;
     script.commit_with(&majority, 3)?;
 
     let first = script.cluster.read(NODE)?;
@@ -94,6 +95,7 @@ pub fn forwards_reads(world: &mut World<Event>, start: Start) -> Checked {
     )?;
 
     script.elect(&[3])?;
+    script.expect_empty_entry(3)?;
     script.commit_with(&[3], 3)?;
     for term in [script.term, 0] {
         let data = format!("forwarded in term {term}");

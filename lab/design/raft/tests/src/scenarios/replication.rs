@@ -2,7 +2,7 @@
 
 use design_harness::sim_kit::faults::Fault;
 use design_harness::{Checked, World};
-use raft_interface::eraftpb::{Entry, Message, MessageType::*};
+use raft_interface::eraftpb::{Message, MessageType::*};
 use raft_interface::{ELECTION_TICKS, Start};
 
 use crate::cluster::{Cluster, Event, TICK};
@@ -22,6 +22,8 @@ pub fn follower_matches_the_leader(world: &mut World<Event>, start: Start) -> Ch
     let second = Peer::new(3, 20, &[3, 3, 7, 7, 20, 20]);
     script.commit(&second, 5);
     script.expect_rejection(second.append(4, 6, 5), 2, 3)?;
+    // Its sender leads again, and would take an index in the response for an acknowledgement.
+    script.depose(Peer::new(3, 7, &[]).heartbeat(0))?;
     script.replicate(second.append(1, 2, 5), &[2], "because its later entries may not be the leader's")?;
     script.expect_applied("raft-59", 2, "as the last entry that it knows to match")?;
     script.replicate(second.append(2, 4, 5), &[4], "after it replaced the conflicting entries")?;
@@ -49,13 +51,7 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
     let (peers, majority) = (script.peers(), script.majority());
     script.replicate(Peer::new(2, 10, &[10, 10]).append(0, 2, 0), &[2], "for new entries")?;
     script.elect(&majority)?;
-    script.idle(1)?;
-    let empty = Entry { index: 3, term: script.term, ..Entry::default() };
-    let has_empty = script.cluster.node(NODE).disk.written.entry(3) == Some(&empty);
-    script.check("raft-50", "append an empty entry when it becomes the leader", has_empty)?;
-    if script.node().view.last < 3 {
-        script.cluster.must_propose(NODE)?;
-    }
+    script.expect_empty_entry(3)?;
     // Figure 8 of the paper: entries of an earlier term are on a majority, and the leader's own is on a minority.
     let mut acknowledgements = Vec::from_iter(majority.iter().flat_map(|&peer| [(peer, 1), (peer, 2)]));
     acknowledgements.extend(majority[1..].iter().map(|&peer| (peer, 3)));
