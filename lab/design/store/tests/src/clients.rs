@@ -12,13 +12,16 @@ use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::history::{History, Operation, Outcome, text};
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND};
-use store_interface::{Input, Refusal, Region, Reply, Request};
+use store_interface::{Command, Input, Refusal, Region, Reply, Request};
 
 use crate::cluster::{Cluster, Event, PATIENCE};
+use crate::size::Occasion;
 use crate::workload::{Kind, Workload, abbreviate, pick};
 
 /// A client stops waiting for a response after this time.
 const TIMEOUT: u64 = 300 * MILLISECOND;
+/// More pairs than a large run has.
+const BALLAST_LIMIT: usize = 50_000;
 /// The client that a scenario directs. The others choose their operations at random.
 const DIRECTED: usize = 0;
 
@@ -155,7 +158,7 @@ impl Cluster<'_> {
     ) -> Checked<Range<usize>> {
         let numbers = self.clients.attempts.len()..self.clients.attempts.len() + operations.len();
         let requests = Vec::from_iter(operations.into_iter().map(|operation| self.request(store, region, operation)));
-        self.input(store, requests).map(|()| numbers)
+        self.input_on(Occasion::PendingCommand, store, region.id, requests).map(|()| numbers)
     }
 
     /// Records a request that the caller is about to give to `store`.
@@ -231,9 +234,17 @@ impl Cluster<'_> {
 
     fn prepare(&mut self, client: usize, store: u64, region: &Region, operation: Operation) -> Request {
         let what = abbreviate(&format!("{operation} (to store {store}, version {})", region.epoch.version));
+        let input = format!("receives {what}");
         let fields = vec![("client", (client as u64).into()), ("what", what.into())];
         self.world.begin("invoke", FIRST_CLIENT + client as u64, region.id, fields);
-        let command = self.clients.workload.command(operation.clone());
+        self.note_input(store, region.id, input);
+        let mut command = self.clients.workload.command(operation.clone());
+        // The history's limit applies to the pairs that remain without the ballast.
+        if let Command::Scan { limit, .. } = &mut command
+            && self.is_large()
+        {
+            *limit = BALLAST_LIMIT;
+        }
         let is_misrouted = self.scheduler.region_of(first_key(&operation)).id != region.id;
         let number = self.clients.history.invoke(client as u64, operation, self.world.now());
         let id = (self.clients.request_id)(number as u64);
@@ -241,25 +252,42 @@ impl Cluster<'_> {
         Request { id, region_id: region.id, epoch: region.epoch, command }
     }
 
-    pub fn on_response(&mut self, store: u64, id: u64, response: Result<Reply, Refusal>) -> Checked {
+    pub fn on_response(&mut self, store: u64, id: u64, mut response: Result<Reply, Refusal>) -> Checked {
+        let (next, is_large) = (self.clients.attempts.len(), self.is_large());
+        if self.ballast.complete(id, response.is_ok(), next) {
+            return Ok(());
+        }
         let Clients { attempts, history, workload, request_id, .. } = &mut self.clients;
         let index = request_id(id) as usize;
         let Some(attempt) = attempts.get_mut(index).filter(|it| it.store == store && it.response.is_none()) else {
             let details = format!("store {store} responds to request {id} a second time, or never received it");
-            return Err(Broken::contract("D-RESPONSE", details));
+            self.world.record(Broken::contract("D-RESPONSE", details).at_node(store));
+            return Ok(());
         };
         let record = history.records()[index].clone();
         let (number, region_id, refusal) =
             (record.client as usize, attempt.region_id, response.as_ref().err().copied());
         attempt.response = Some(refusal.map_or(Ok(()), Err));
         let operation = || abbreviate(&record.operation.to_string());
+        match (&record.operation, &mut response) {
+            (Operation::Scan { start, end, limit }, Ok(Reply::Pairs(pairs))) if is_large && !attempt.is_misrouted => {
+                *pairs = self.ballast.check_scan([start, end], std::mem::take(pairs), [index, next])?;
+                pairs.truncate(*limit);
+            }
+            (Operation::Put { .. } | Operation::Delete { .. }, Ok(reply)) if *reply != Reply::Done => {
+                let details = format!("store {store} responds to `{}` with another reply than Done", operation());
+                self.world.record(Broken::contract("D-RESPONSE", details).at_node(store));
+                *reply = Reply::Done;
+            }
+            _ => {}
+        }
         let outcome = match response {
             Ok(_) if attempt.is_misrouted => {
                 let details = format!("region {region_id} executed `{}` after the key was split off", operation());
                 return Err(Broken::safety("D-RANGE", format!("store {store}: {details}")));
             }
             Ok(reply) => Outcome::Ok(workload.answer(&record.operation, reply).map_err(|why| {
-                Broken::contract("D-RESPONSE", format!("store {store} responds to `{}` with {why}", operation()))
+                Broken::safety("LINEARIZABLE", format!("store {store} responds to `{}` with {why}", operation()))
             })?),
             Err(_) => Outcome::Failed,
         };

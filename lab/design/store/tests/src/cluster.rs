@@ -3,17 +3,21 @@
 //! Invariant: a store takes no step while it waits for a sync. Its inputs queue up, and form its next step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked, MILLISECOND, SECOND, Step, World};
-use store_interface::{Bootstrap, Envelope, Input, Open, Region};
+use eraftpb::MessageType::MsgSnapshot;
+use store_interface::{Admin, Bootstrap, Envelope, Input, Open, Region, Request};
 
+use crate::ballast::Ballast;
 use crate::clients::Clients;
 use crate::machine::{DATA, ENGINE_NAMES, Effect, LOG, Machine};
 use crate::panel::Panel;
 use crate::relay::Output;
 use crate::scheduler::Scheduler;
+use crate::size::{Occasion, Size};
 use crate::wire::{self, Wire};
 use crate::workload::Workload;
 
@@ -50,7 +54,8 @@ pub const KEEP_ALL: Survival = [true, true];
 pub struct CrashPoint {
     /// How many writes and syncs of any store succeed first.
     pub after: u64,
-    pub survival: Survival,
+    /// Without one, only the points around bulk writes count, and each has its own.
+    pub survival: Option<Survival>,
     pub of_all_stores: bool,
 }
 
@@ -64,6 +69,14 @@ pub struct Cluster<'a> {
     pub scheduler: Scheduler,
     pub wire: Wire,
     pub panel: Panel,
+    pub size: Size,
+    pub ballast: Ballast,
+    /// The occasions on which the run has added inputs, or `None` if it adds no more.
+    pub occasions: Option<Vec<Occasion>>,
+    /// The network divides AppendEntries, so that followers acknowledge a part of them.
+    pub divides_appends: bool,
+    /// A store has broken the space limit, so the run no longer relies on it.
+    pub is_oversized: bool,
     /// These stores get no ticks.
     pub frozen: BTreeSet<u64>,
     pub crash_point: Option<CrashPoint>,
@@ -98,6 +111,11 @@ impl<'a> Cluster<'a> {
             scheduler: Scheduler::new(&regions),
             wire: Wire::default(),
             panel: Panel::default(),
+            size: Size::Small,
+            ballast: Ballast::default(),
+            occasions: None,
+            divides_appends: false,
+            is_oversized: false,
             frozen: BTreeSet::new(),
             crash_point: None,
             second_crash: None,
@@ -114,7 +132,7 @@ impl<'a> Cluster<'a> {
             let hosted = Vec::from_iter(regions.iter().filter(|region| region.peer_on(store).is_some()).cloned());
             (solution.bootstrap)(&machine.context(store, 0), &hosted);
             for effect in machine.effects.take() {
-                if let Effect::Write(engine, batch) = effect {
+                if let Effect::Write { engine, batch, .. } = effect {
                     machine.disks[engine].unsynced.push(batch);
                     machine.disks[engine].sync();
                 }
@@ -134,6 +152,11 @@ impl<'a> Cluster<'a> {
     /// Marks the start of a scenario's next phase in the trace.
     pub fn phase(&mut self, what: &'static str) {
         self.world.begin("fault", 0, 0, vec![("what", "test".into()), ("how", format!("the test: {what}").into())]);
+    }
+
+    /// Records an input that does not come through the network, so that a report can show it.
+    pub fn note_input(&mut self, store: u64, region_id: u64, what: String) {
+        self.world.begin("request", store, region_id, vec![("what", what.into())]);
     }
 
     /// Runs until `is_done`, for at most `limit`. Returns whether it is done.
@@ -189,7 +212,7 @@ impl<'a> Cluster<'a> {
         for late in &messages {
             self.panel.receive(late);
             let what = format!("receives a delayed {}", wire::summary(late));
-            self.world.note("delayed", store, late.region_id, vec![("what", what.into())]);
+            self.note_input(store, late.region_id, what);
         }
         self.input(store, messages.iter().map(|late| Input::Message(Envelope::clone(late))))
     }
@@ -225,8 +248,15 @@ impl<'a> Cluster<'a> {
 
     /// Gives inputs to a store, unless it is down.
     pub fn input(&mut self, store: u64, inputs: impl IntoIterator<Item = Input>) -> Checked {
-        if self.machine(store).store.is_some() {
-            self.machine(store).inbox.extend(inputs);
+        if let Some(machine) = self.machines.get_mut(&store).filter(|machine| machine.store.is_some()) {
+            for mut input in inputs {
+                if let Input::Request(Request { region_id, epoch, .. }) | Input::Admin(Admin { region_id, epoch, .. }) =
+                    &mut input
+                {
+                    *epoch = self.scheduler.own_epoch(*region_id, *epoch);
+                }
+                machine.inbox.push(input);
+            }
         }
         self.play(store)
     }
@@ -243,7 +273,6 @@ impl<'a> Cluster<'a> {
                 if has_tick || self.frozen.contains(&store) {
                     return Ok(());
                 }
-                self.world.begin("tick", store, 0, Vec::new());
                 self.input(store, [Input::Tick])
             }
             Event::Message(envelope) => {
@@ -262,8 +291,9 @@ impl<'a> Cluster<'a> {
 
     fn open(&mut self, store: u64) -> Checked {
         let (seed, open) = (self.rng.next_u64(), self.solution.open);
-        let machine = self.machine(store);
-        machine.store = Some(open(machine.context(store, seed)));
+        let context = self.machine(store).context(store, seed);
+        let opened = catch_unwind(AssertUnwindSafe(|| open(context)));
+        self.machine(store).store = Some(opened.map_err(|panic| self.harm_of_panic(store, panic))?);
         self.world.after_on(store, self.rng.within(1..=TICK), Event::Tick(store));
         self.play(store)
     }
@@ -288,11 +318,19 @@ impl<'a> Cluster<'a> {
     /// Plays a store's effects, and runs its steps, until it is idle, waits for a sync or crashes.
     fn play(&mut self, store: u64) -> Checked {
         while self.world.is_up(store) && !self.machine(store).is_syncing {
-            let machine = self.machine(store);
+            let machine = self.machines.get_mut(&store).expect("the test created the store");
             let effect = machine.effects.borrow_mut().pop_front();
             match (effect, &mut machine.store) {
                 (Some(effect), _) => self.perform(store, effect)?,
-                (None, Some(running)) if !machine.inbox.is_empty() => running.step(std::mem::take(&mut machine.inbox)),
+                (None, Some(running)) if !machine.inbox.is_empty() => {
+                    let inputs = std::mem::take(&mut machine.inbox);
+                    // What a tick causes is no reaction to a message, even if the tick has waited for a sync.
+                    if inputs.iter().any(|input| matches!(input, Input::Tick)) {
+                        self.world.begin("tick", store, 0, Vec::new());
+                    }
+                    catch_unwind(AssertUnwindSafe(|| running.step(inputs)))
+                        .map_err(|panic| self.harm_of_panic(store, panic))?;
+                }
                 (None, _) => break,
             }
         }
@@ -301,8 +339,12 @@ impl<'a> Cluster<'a> {
 
     fn perform(&mut self, store: u64, effect: Effect) -> Checked {
         match effect {
-            Effect::Write(..) | Effect::Sync(_) if self.reaches_crash_point(store) => {}
-            Effect::Write(engine, batch) => {
+            Effect::Write { .. } | Effect::Sync(_) if self.reaches_crash_point(store, &effect) => {
+                if self.size == Size::Keys {
+                    self.outdate_bulk_write()?;
+                }
+            }
+            Effect::Write { engine, batch, .. } => {
                 let fields = vec![("engine", ENGINE_NAMES[engine].into()), ("mutations", (batch.len() as u64).into())];
                 self.world.note("write", store, 0, fields);
                 self.machine(store).disks[engine].unsynced.push(batch);
@@ -315,41 +357,76 @@ impl<'a> Cluster<'a> {
             Effect::Send(envelope) => self.send(store, Rc::new(envelope))?,
             Effect::Respond(id, response) if self.relayed.is_some() => self.relay_response(store, id, response),
             Effect::Report(region, term) if self.relayed.is_some() => self.relay_report(store, region, term)?,
-            Effect::Respond(request_id, response) => self.on_response(store, request_id, response)?,
+            Effect::Respond(request_id, response) => {
+                self.machine(store).served += u64::from(response.is_ok());
+                self.on_response(store, request_id, response).map_err(|broken| broken.at_node(store))?;
+            }
             Effect::Report(region, term) => self.on_report(store, region, term)?,
             Effect::Note(region, text) => drop(self.world.note("note", store, region, vec![("what", text.into())])),
         }
         Ok(())
     }
 
-    fn reaches_crash_point(&mut self, store: u64) -> bool {
+    fn reaches_crash_point(&mut self, store: u64, effect: &Effect) -> bool {
+        let Some(CrashPoint { survival, .. }) = self.crash_point else { return false };
+        let Some(survival) = survival.or_else(|| self.machine(store).bulk_writes.crash_before(effect)) else {
+            return false;
+        };
         let Some(point) = self.crash_point.take_if(|point| point.after == 0) else {
             self.crash_point.iter_mut().for_each(|point| point.after -= 1);
             return false;
         };
         for victim in if point.of_all_stores { self.stores() } else { vec![store] } {
-            self.crash(victim, point.survival, Some(10 * MILLISECOND));
+            self.crash(victim, survival, Some(10 * MILLISECOND));
         }
         self.crash_point = self.second_crash.take().map(|after| CrashPoint { after, ..point });
         true
     }
 
-    fn send(&mut self, store: u64, envelope: Rc<Envelope>) -> Checked {
-        let (region, to) = (envelope.region_id, envelope.to.store);
-        if envelope.from.store != store || !self.machines.contains_key(&to) {
-            let details = format!("store {store} sent a {}, which names a wrong store", wire::summary(&envelope));
-            return Err(Broken::contract("D-ENVELOPE", details));
+    fn send(&mut self, store: u64, original: Rc<Envelope>) -> Checked {
+        let envelope = self.check_addresses(store, &original);
+        let (region, to, served) = (envelope.region_id, envelope.to.store, self.machine(store).served);
+        if !self.machines.contains_key(&to) {
+            return Ok(());
         }
-        let is_blocked = self.filters.iter().any(|matches| matches(&envelope));
-        let mut fields = wire::fields(&envelope);
-        if is_blocked {
+        let mut fields = wire::fields(&envelope, served);
+        if self.filters.iter().any(|matches| matches(&envelope)) {
             fields.extend([("to", to.into()), ("lost", "blocked by the test".into())]);
             self.world.note("send", store, region, fields);
+        } else if self.divides_appends
+            && let Some(parts) = self.wire.divide(&original, &mut self.rng)
+        {
+            for part in parts {
+                self.world.send(store, to, region, wire::fields(&part, served), Event::Message(Rc::new(part)));
+            }
         } else {
-            self.world.send(store, to, region, fields, Event::Message(envelope.clone()));
+            self.world.send(store, to, region, fields, Event::Message(original));
+        }
+        if self.is_large() && wire::is(&envelope, MsgSnapshot) {
+            // Large snapshots would fill the memory, so only the first and the latest for a peer are kept.
+            let earlier = self.sent.iter_mut().filter(|sent| sent.to == envelope.to && wire::is(sent, MsgSnapshot));
+            earlier.skip(1).for_each(|sent| *sent = envelope.clone());
         }
         self.sent.push(envelope.clone());
         self.panel.send(&mut self.world.trace, &envelope);
-        self.wire.check(&envelope, self.world.now())
+        self.wire.check(&envelope, self.world.now()).map_err(|broken| broken.at_node(store))?;
+        let term = envelope.raft.as_ref().map_or(0, |message| message.term);
+        if let Some(claims) = self.scheduler.claims.remove(&(region, term)) {
+            claims.into_iter().for_each(|(peer, region)| self.learn_leader(region, peer, term));
+        }
+        Ok(())
+    }
+
+    /// The envelope with the right addresses, for the other checks. Its receiver gets the original.
+    fn check_addresses(&mut self, store: u64, envelope: &Rc<Envelope>) -> Rc<Envelope> {
+        let (mut from, mut to) = (envelope.from, envelope.to);
+        (from.store, to.id) = (store, envelope.raft.as_ref().map_or(to.id, |message| message.to));
+        if (from, to) == (envelope.from, envelope.to) && self.machines.contains_key(&to.store) {
+            return envelope.clone();
+        }
+        let fault = if to == envelope.to { "names a wrong store".to_owned() } else { format!("is for peer {}", to.id) };
+        let details = format!("store {store} sent a {}, which {fault}", wire::summary(envelope));
+        self.world.record(Broken::contract("D-ENVELOPE", details).at_node(store));
+        Rc::new(Envelope { from, to, ..Envelope::clone(envelope) })
     }
 }

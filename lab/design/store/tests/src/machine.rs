@@ -11,17 +11,23 @@ use std::rc::Rc;
 use bytes::Bytes;
 use store_interface::{Context, Engine, Envelope, Input, Mutation, Outbox, Refusal, Region, Reply, Store};
 
+use crate::size::BulkWrites;
+
 /// The engines' indexes in [`Machine::disks`].
 pub const LOG: usize = 0;
 pub const DATA: usize = 1;
 pub const ENGINE_NAMES: [&str; 2] = ["log", "data"];
+
+/// A bulk write changes this many keys. A key counts once more for each [`BULK_BYTES`] of its value.
+const BULK_KEYS: usize = 48;
+const BULK_BYTES: usize = 16 * 1024;
 
 type Pairs = BTreeMap<Bytes, Bytes>;
 type Effects = Rc<RefCell<VecDeque<Effect>>>;
 
 /// One call of an engine or the outbox.
 pub enum Effect {
-    Write(usize, Vec<Mutation>),
+    Write { engine: usize, batch: Vec<Mutation>, is_bulk: bool },
     Sync(usize),
     Send(Envelope),
     Respond(u64, Result<Reply, Refusal>),
@@ -40,7 +46,9 @@ pub struct Disk {
 
 impl Disk {
     pub fn sync(&mut self) {
-        self.unsynced.drain(..).for_each(|batch| mutate(&mut self.durable, &batch));
+        for batch in self.unsynced.drain(..) {
+            mutate(&mut self.durable, &batch);
+        }
     }
 
     /// Keeps the first `kept` unsynced batches, and loses the others.
@@ -67,6 +75,9 @@ pub struct Machine {
     pub inbox: Vec<Input>,
     pub effects: Effects,
     pub is_syncing: bool,
+    pub bulk_writes: BulkWrites,
+    /// How many requests have succeeded since the start.
+    pub served: u64,
 }
 
 impl Machine {
@@ -82,6 +93,10 @@ impl Machine {
             outbox: Rc::new(OutboxHandle(self.effects.clone())),
             logger: slog::Logger::root(slog::Discard, slog::o!()),
         }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.disks.iter().map(Disk::bytes).sum()
     }
 
     /// Drops everything that is in memory.
@@ -106,8 +121,8 @@ impl Engine for EngineHandle {
     }
 
     fn write(&self, batch: Vec<Mutation>) {
-        mutate(&mut self.pairs.borrow_mut(), &batch);
-        self.effects.borrow_mut().push_back(Effect::Write(self.index, batch));
+        let is_bulk = mutate(&mut self.pairs.borrow_mut(), &batch) >= BULK_KEYS;
+        self.effects.borrow_mut().push_back(Effect::Write { engine: self.index, batch, is_bulk });
     }
 
     fn sync(&self) {
@@ -140,16 +155,19 @@ fn range<'a>(pairs: &'a Pairs, start: &[u8], end: &'a [u8]) -> impl Iterator<Ite
     from_start.take_while(move |(key, _)| end.is_empty() || key[..] < *end)
 }
 
-fn mutate(pairs: &mut Pairs, batch: &[Mutation]) {
-    for mutation in batch {
-        match mutation {
-            Mutation::Put(key, value) => drop(pairs.insert(key.clone(), value.clone())),
-            Mutation::Delete(key) => drop(pairs.remove(key)),
-            Mutation::DeleteRange(start, end) => {
-                for key in Vec::from_iter(range(pairs, start, end).map(|(key, _)| key.clone())) {
-                    pairs.remove(&key);
-                }
-            }
+/// Returns how many keys the batch changes, as [`BULK_KEYS`] counts them.
+fn mutate(pairs: &mut Pairs, batch: &[Mutation]) -> usize {
+    let weight = |value: &Bytes| 1 + value.len() / BULK_BYTES;
+    let apply = |mutation: &Mutation| match mutation {
+        Mutation::Put(key, value) => {
+            pairs.insert(key.clone(), value.clone());
+            weight(value)
         }
-    }
+        Mutation::Delete(key) => pairs.remove(key).as_ref().map_or(0, weight),
+        Mutation::DeleteRange(start, end) => {
+            let keys = Vec::from_iter(range(pairs, start, end).map(|(key, _)| key.clone()));
+            keys.iter().filter_map(|key| pairs.remove(key).as_ref().map(weight)).sum()
+        }
+    };
+    batch.iter().map(apply).sum()
 }

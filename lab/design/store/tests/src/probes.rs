@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use design_harness::{Broken, Checked};
 use eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote};
-use store_interface::{Input, Refusal};
+use store_interface::{Input, Peer, Refusal};
 
 use crate::cluster::{Cluster, ELECTION, TICK};
 use crate::scheduler::{Goal, describe};
@@ -45,6 +45,10 @@ impl Cluster<'_> {
 
     /// Sends a store these commands in one step, and requires the same refusal of each.
     pub fn check_refusal(&mut self, store: u64, region_id: u64, kinds: &[Kind], expected: Refusal) -> Checked {
+        // Only the space limit shows that a removed peer is gone, and a busy leader may have been replaced.
+        if self.is_large() || self.is_oversized {
+            return Ok(());
+        }
         let (region, key) = (self.region(region_id), self.key_of(region_id));
         let operations = Vec::from_iter(kinds.iter().map(|&kind| self.draw(kind, &key, &region)));
         for (id, kind) in self.submit_together(store, &region, operations)?.zip(kinds) {
@@ -57,7 +61,9 @@ impl Cluster<'_> {
             };
             let details =
                 format!("a {kind:?} for region {region_id} on store {store} must get {expected:?}, but got {response}");
-            return Err(Broken::contract("D-RESPONSE", details));
+            let rule = if expected == Refusal::RegionNotFound { "store-23" } else { "store-24" };
+            self.world.record(Broken::contract("D-RESPONSE", details).rule(rule).at_node(store));
+            break;
         }
         Ok(())
     }
@@ -78,7 +84,7 @@ impl Cluster<'_> {
         self.run_for(TICK)?;
         if self.clients.attempts[id].response == Some(Ok(())) {
             let details = format!("store {leader} commits a write without stores {away:?} in {}", describe(&region));
-            return Err(Broken::safety("D-QUORUM", details));
+            return Err(Broken::safety("D-QUORUM", details).at_node(leader));
         }
         self.unblock();
         away[1..].iter().for_each(|&store| self.isolate(store));
@@ -94,8 +100,18 @@ impl Cluster<'_> {
         let leader = self.scheduler.leader(region_id).and_then(|store| region.peer_on(store));
         let leader = leader.ok_or_else(|| self.stuck("L-LEADER", format!("no leader reports region {region_id}")))?;
         let follower = *region.peers.iter().rfind(|&&peer| peer != leader).expect("the region has several peers");
-        let violation =
-            |peer, what: &str| Err(Broken::contract("D-TIMER", format!("{} of region {region_id} {what}", name(peer))));
+        let breach = |peer: Peer, rule, what: &str| {
+            Broken::contract("D-TIMER", format!("{} of region {region_id} {what}", name(peer)))
+                .rule(rule)
+                .at_node(peer.store)
+        };
+        let mistimed = |peer, what: &str| {
+            breach(
+                peer,
+                "store-5",
+                &format!("{what}\nThis also happens unless each Input::Tick ticks it once [store-4]"),
+            )
+        };
 
         self.phase("gives ticks to the leader only");
         self.frozen = self.stores().into_iter().collect();
@@ -105,12 +121,13 @@ impl Cluster<'_> {
                 let before = self.sent.len();
                 (0..2).try_for_each(|_| self.tick_among_requests(leader.store))?;
                 if !self.sent[before..].iter().any(|sent| (sent.from, sent.to) == (leader, follower)) {
-                    return violation(leader, "leads, but sent no heartbeat in 2 ticks");
+                    self.world.record(mistimed(leader, "leads, but sent no heartbeat in 2 ticks"));
                 }
             }
             let term = self.wire.latest.get(&leader.id).map_or(0, |&(_, _, term)| term);
             if self.scheduler.reported_terms.get(&leader.id) != Some(&term) {
-                return violation(leader, &format!("leads in term {term}, but did not report that term in 10 ticks"));
+                let what = format!("leads in term {term}, but did not report that term in 10 ticks");
+                self.world.record(breach(leader, "store-25", &what));
             }
         }
 
@@ -121,14 +138,14 @@ impl Cluster<'_> {
             self.tick_among_requests(follower.store)?;
             let mut own = self.sent[before..].iter().filter(|sent| sent.from == follower);
             if own.any(|sent| is(sent, MsgRequestPreVote) || is(sent, MsgRequestVote)) {
-                return if ticks < 5 {
-                    violation(follower, &format!("campaigns after {ticks} ticks"))
-                } else {
-                    self.heal()
-                };
+                if ticks < 5 {
+                    self.world.record(mistimed(follower, &format!("campaigns after {ticks} ticks")));
+                }
+                return self.heal();
             }
         }
-        violation(follower, "does not campaign after 20 ticks without a leader")
+        self.world.record(mistimed(follower, "does not campaign after 20 ticks without a leader"));
+        self.heal()
     }
 
     /// Gives a store one tick, at a random place among requests for a region that does not exist.
@@ -140,7 +157,6 @@ impl Cluster<'_> {
             inputs.push(self.request(store, &unknown, operation));
         }
         self.rng.shuffle(&mut inputs);
-        self.world.begin("tick", store, 0, Vec::new());
         self.input(store, inputs)?;
         self.run_for(TICK)
     }

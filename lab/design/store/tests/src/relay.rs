@@ -37,7 +37,7 @@ impl<'a> Relay<'a> {
         match &input {
             Input::Admin(admin) => return self.0.send_admin(store, std::slice::from_ref(admin)),
             Input::Request(request) => {
-                self.world().begin("note", store, request.region_id, vec![("what", describe(request).into())]);
+                self.0.note_input(store, request.region_id, describe(request));
             }
             Input::Tick | Input::Message(_) => {}
         }
@@ -100,7 +100,7 @@ impl CrashableEngine {
         let disk = &mut self.0.disks[DATA];
         for effect in self.0.effects.take() {
             match effect {
-                Effect::Write(_, batch) => disk.unsynced.push(batch),
+                Effect::Write { batch, .. } => disk.unsynced.push(batch),
                 _ => disk.sync(),
             }
         }

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use design_harness::Checked;
 use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::history::text;
 use design_harness::sim_kit::rng::SeededRng;
-use design_harness::{Broken, Checked};
 use store_interface::{Action, Admin, Epoch, Input, Peer, Region};
 
 use crate::cluster::{Cluster, PATIENCE, TICK};
+use crate::size::Occasion;
 use crate::wire::name;
 use crate::workload::abbreviate;
 
@@ -39,6 +40,10 @@ pub struct Scheduler {
     pub peer_order: Option<SeededRng>,
     /// Every state that a region has had.
     pub states: Vec<Region>,
+    /// Each reported state that has a wrong epoch, with the specified one.
+    pub aliases: Vec<(Region, Epoch)>,
+    /// The reports that no message has confirmed yet, by region and term.
+    pub claims: BTreeMap<(u64, u64), BTreeMap<Peer, Region>>,
     wishes: u64,
 }
 
@@ -54,6 +59,8 @@ impl Scheduler {
             id_increment: 1,
             peer_order: None,
             states: regions,
+            aliases: Vec::new(),
+            claims: BTreeMap::new(),
             wishes: 0,
         }
     }
@@ -104,24 +111,6 @@ impl Scheduler {
         self.requests.push(admin.clone());
         admin
     }
-
-    /// Accepts a known state, or the result of one request for a current state.
-    fn learn(&mut self, store: u64, reported: &Region) -> Checked {
-        if self.states.contains(reported) {
-            return Ok(());
-        }
-        let mut outcomes = self.requests.iter().map(|admin| outcome(&self.regions[&admin.region_id], admin));
-        let Some(regions) = outcomes.find(|regions| regions.contains(reported)) else {
-            let mut details = format!("store {store} reports {}\nThe scheduler knows:", describe(reported));
-            self.regions.values().for_each(|region| details += &format!("\n  {}", describe(region)));
-            details += "\nNo request leads from there to the report. The latest requests were:";
-            self.requests.iter().rev().take(4).for_each(|admin| details += &format!("\n  {}", describe_admin(admin)));
-            return Err(Broken::safety("D-REPORT", details));
-        };
-        self.states.extend(regions.clone());
-        self.regions.extend(regions.into_iter().map(|region| (region.id, region)));
-        Ok(())
-    }
 }
 
 fn sorted(mut region: Region) -> Region {
@@ -130,7 +119,7 @@ fn sorted(mut region: Region) -> Region {
 }
 
 /// The regions that replace `region` if `admin` takes effect on it.
-fn outcome(region: &Region, admin: &Admin) -> Vec<Region> {
+pub fn outcome(region: &Region, admin: &Admin) -> Vec<Region> {
     let Epoch { conf_ver, version } = region.epoch;
     let with_peers =
         |peers| vec![sorted(Region { peers, epoch: Epoch { conf_ver: conf_ver + 1, version }, ..region.clone() })];
@@ -152,41 +141,15 @@ impl Cluster<'_> {
         self.scheduler.regions[&region_id].clone()
     }
 
-    pub fn on_report(&mut self, store: u64, mut region: Region, term: u64) -> Checked {
-        region.peers.sort();
-        let is_new = !self.scheduler.states.contains(&region);
-        if is_new {
-            self.world.note(
-                "report",
-                store,
-                region.id,
-                vec![("what", format!("reports {}", describe(&region)).into())],
-            );
-        }
-        let known = self.scheduler.states.len();
-        self.scheduler.learn(store, &region)?;
-        self.scheduler.states[known..].iter().for_each(|state| self.panel.change(&mut self.world.trace, state));
-        // A leader that has just applied its own removal may report the result.
-        let Some(peer) = region.peer_on(store) else { return Ok(()) };
-        self.panel.report(&mut self.world.trace, &region, peer, term);
-        self.scheduler.reported_terms.insert(peer.id, term);
-        self.wire.check_leader(region.id, peer, term)?;
-        if self.scheduler.leaders.get(&region.id).is_none_or(|&(known, _)| known < term) {
-            self.scheduler.leaders.insert(region.id, (term, store));
-            self.world.leader = Some(store);
-            let fields = vec![("peer", peer.id.into()), ("role", "leader".into()), ("term", term.into())];
-            self.world.note("role", store, region.id, fields);
-        }
-        Ok(())
-    }
-
     /// Sends requests to a store, in one step.
     pub fn send_admin(&mut self, store: u64, requests: &[Admin]) -> Checked {
         for admin in requests {
             let what = format!("receives from the scheduler: {}", describe_admin(admin));
-            self.world.begin("admin", store, admin.region_id, vec![("what", what.into())]);
+            self.note_input(store, admin.region_id, what);
         }
-        self.input(store, requests.iter().cloned().map(Input::Admin))
+        let Some(Admin { region_id, action, .. }) = requests.first() else { return Ok(()) };
+        let inputs = requests.iter().cloned().map(Input::Admin).collect();
+        self.input_on(Occasion::Admin(std::mem::discriminant(action)), store, *region_id, inputs)
     }
 
     /// Sends a request to the reported leader. Shrinking may remove it.
@@ -218,7 +181,12 @@ impl Cluster<'_> {
         if self.pursue(admin, PATIENCE)? {
             return Ok(());
         }
-        Err(self.stuck("L-CONF", format!("no report shows the result of: {}", describe_admin(admin))))
+        let what = format!("no report shows the result of: {}", describe_admin(admin));
+        let store = match admin.action {
+            Action::TransferLeader(peer) if !self.wire.has_caught_up(admin.region_id, peer) => peer.store,
+            _ => self.scheduler.leader(admin.region_id).unwrap_or(1),
+        };
+        Err(self.stuck_at(store, "L-CONF", what))
     }
 
     pub fn change(&mut self, region_id: u64, goal: Goal) -> Checked {
@@ -240,11 +208,11 @@ pub fn describe(region: &Region) -> String {
     format!("region {id} [{}, {}) at conf_ver {conf_ver}, version {version}: {peers}", quote(start), quote(end))
 }
 
-fn quote(key: &[u8]) -> String {
+pub fn quote(key: &[u8]) -> String {
     format!("\"{}\"", abbreviate(&text(key)))
 }
 
-fn describe_admin(Admin { region_id, epoch, action }: &Admin) -> String {
+pub fn describe_admin(Admin { region_id, epoch, action }: &Admin) -> String {
     let action = match action {
         Action::TransferLeader(peer) => format!("transfer leadership to {}", name(*peer)),
         Action::AddPeer(peer) => format!("add {}", name(*peer)),

@@ -1,15 +1,19 @@
 //! The checks of space and data that end a test, and the explanation of a cluster that makes no progress.
 
+use std::any::Any;
 use std::fmt::Write as _;
+use std::panic::resume_unwind;
 
 use design_harness::sim_kit::history::{Answer, Operation, Outcome, text};
+use design_harness::sim_kit::linearizability::{self, Verdict};
 use design_harness::{Broken, Checked, SECOND, check_linearizable};
 
 use crate::cluster::{Cluster, ELECTION, PATIENCE, TICK};
 use crate::machine::{DATA, LOG};
 use crate::scheduler::{Goal, describe};
+use crate::size::Size;
 use crate::wire::name;
-use crate::workload::{Kind, abbreviate, pick};
+use crate::workload::{Kind, MAX_KEY_BYTES, MAX_VALUE_BYTES, abbreviate, pick};
 
 /// The space that a store may use for each key in its regions and for each of its peers, in pairs of the largest size.
 const PAIRS_PER_KEY: usize = 2;
@@ -21,18 +25,21 @@ const KEYS_PER_REGION: usize = 4;
 impl Cluster<'_> {
     /// Ends the faults, and checks everything that `milestone` specifies.
     pub fn finish(&mut self, milestone: u32) -> Checked {
+        self.occasions = None;
         self.check_replicas(milestone)?;
         if milestone < 3 {
             let stores = self.stores();
             let leader = pick(&mut self.rng, &stores);
             self.elect(leader)?;
         }
-        for region in self.scheduler.regions.clone().into_values() {
-            if milestone >= 3 {
+        // Otherwise every test would end by moving the same megabytes in the same way.
+        let features = if self.size == Size::Keys { milestone.min(2) } else { milestone };
+        for region in self.own_regions() {
+            if features >= 3 {
                 let leader = pick(&mut self.rng, &region.peers).store;
                 self.change(region.id, Goal::Transfer(leader))?;
             }
-            self.check_progress(region.id, milestone)?;
+            self.check_progress(region.id, features)?;
         }
         self.phase("cuts the power of all stores, and reads every key once more");
         self.restart_all()?;
@@ -53,8 +60,8 @@ impl Cluster<'_> {
         self.await_clients()?;
         // A successful write settles the requests of the scheduler that are still in a log.
         let mut settled = Vec::new();
-        while settled != Vec::from_iter(self.scheduler.regions.values().cloned()) {
-            settled = self.scheduler.regions.values().cloned().collect();
+        while settled != self.own_regions() {
+            settled = self.own_regions();
             for region in &settled {
                 match self.clients.workload.first_key(region) {
                     Some(key) => self.execute(Kind::Swap, key)?,
@@ -82,10 +89,40 @@ impl Cluster<'_> {
     }
 
     pub fn check_history(&self) -> Checked {
-        self.check_refused_writes().and_then(|()| check_linearizable(&self.clients.history)).map_err(|broken| Broken {
+        self.check_refused_writes().and_then(|()| self.check_order()).map_err(|broken| Broken {
             details: Vec::from_iter(broken.details.lines().map(abbreviate)).join("\n"),
             ..broken
         })
+    }
+
+    fn check_order(&self) -> Checked {
+        check_linearizable(&self.clients.history).map_err(|broken| {
+            let culprit = match linearizability::check(&self.clients.history) {
+                Verdict::Illegal(explanation) => explanation.culprit,
+                Verdict::Malformed { operation, .. } => Some(operation),
+                _ => None,
+            };
+            broken.at_node(culprit.map_or(0, |operation| self.clients.attempts[operation].store))
+        })
+    }
+
+    /// The breach of safety that a store's panic would hide. Without one, the panic continues.
+    pub fn harm_of_panic(&self, store: u64, panic: Box<dyn Any + Send>) -> Broken {
+        if let Err(broken) = self.check_history() {
+            return broken;
+        }
+        let attempts = self.clients.history.records().iter().zip(&self.clients.attempts);
+        let writes = attempts.filter(|(record, it)| it.response == Some(Ok(())) && !record.operation.is_read_only());
+        let mut written = writes.filter_map(|(_, attempt)| self.scheduler.regions.get(&attempt.region_id));
+        let lost = written.find(|region| region.peers.iter().all(|peer| peer.store == store));
+        let Some(region) = lost.filter(|_| self.machines[&store].store.is_none()) else { resume_unwind(panic) };
+        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        let details = format!(
+            "store {store} has the only copy of region {}, and `open` panics on what a crash has left: {:?}",
+            region.id,
+            message.unwrap_or_default()
+        );
+        Broken::safety("D-RECOVERY", details).at_node(store)
     }
 
     fn check_refused_writes(&self) -> Checked {
@@ -113,7 +150,7 @@ impl Cluster<'_> {
                 let (store, value) = (self.clients.attempts[refused.id].store, text(value));
                 let details =
                     format!("store {store} refused to write {value}, but a client read it\n{refused}\n{reader}");
-                return Err(Broken::safety("S-ONCE", details));
+                return Err(Broken::safety("S-ONCE", details).at_node(store));
             }
         }
         Ok(())
@@ -127,14 +164,17 @@ impl Cluster<'_> {
         let leads = |cluster: &Self| hosted.iter().all(|&(id, _)| cluster.scheduler.leader(id) == Some(store));
         let has_caught_up = |cluster: &Self| {
             hosted.iter().all(|(id, peer)| {
-                cluster.scheduler.leader(*id) == Some(store)
-                    || cluster.wire.acknowledged.get(&peer.id) >= cluster.wire.replicated.get(id)
+                cluster.scheduler.leader(*id) == Some(store) || cluster.wire.has_caught_up(*id, *peer)
             })
         };
         for _ in 0..5 {
             self.unblock();
             if !self.run_until(PATIENCE, has_caught_up)? {
-                return Err(self.stuck("L-APPLY", format!("store {store} does not acknowledge its leaders' entries")));
+                return Err(self.stuck_at(
+                    store,
+                    "L-APPLY",
+                    format!("store {store} does not acknowledge its leaders' entries"),
+                ));
             }
             if leads(self) {
                 return Ok(());
@@ -153,7 +193,11 @@ impl Cluster<'_> {
             }
             self.run_for(2 * ELECTION)?;
         }
-        Err(self.stuck("L-LEADER", format!("store {store} reports no leadership, although only its timer runs")))
+        Err(self.stuck_at(
+            store,
+            "L-LEADER",
+            format!("store {store} reports no leadership, although only its timer runs"),
+        ))
     }
 
     /// The bytes that the specification allows a store to use.
@@ -162,21 +206,31 @@ impl Cluster<'_> {
         let workload = &self.clients.workload;
         let bounds = self.scheduler.regions.values().map(|region| &region.start);
         let longest_key = workload.keys.iter().chain(bounds).map(|key| key.len()).max().unwrap_or(0);
-        let pairs: usize = hosted.map(|region| PAIRS_PER_PEER + PAIRS_PER_KEY * workload.keys_in(region).len()).sum();
+        let (longest_key, longest_value) = if self.ballast.is_empty() {
+            (longest_key, workload.longest_value)
+        } else {
+            (MAX_KEY_BYTES, MAX_VALUE_BYTES)
+        };
+        let keys = hosted.map(|region| workload.keys_in(region).len() + self.ballast.count_in(region));
+        let pairs: usize = keys.map(|keys| PAIRS_PER_PEER + PAIRS_PER_KEY * keys).sum();
         let per_region = BYTES_PER_REGION + KEYS_PER_REGION * longest_key;
-        pairs * (longest_key + workload.longest_value) + self.scheduler.regions.len() * per_region
+        pairs * (longest_key + longest_value) + self.scheduler.regions.len() * per_region
     }
 
     pub fn fits(&self, store: u64) -> bool {
-        self.machines[&store].disks.iter().map(|disk| disk.bytes()).sum::<usize>() <= self.allowance(store)
+        self.machines[&store].bytes() <= self.allowance(store)
     }
 
     /// Waits until a store is within its allowance.
     pub fn await_space(&mut self, store: u64) -> Checked {
         let deadline = self.world.now() + PATIENCE;
-        while !self.fits(store) {
+        while !self.is_oversized && !self.fits(store) {
             if self.world.now() >= deadline {
-                return Err(self.stuck("D-SPACE", self.space_used(store)));
+                self.check_history()?;
+                let is_member = self.scheduler.regions.values().any(|region| region.peer_on(store).is_some());
+                let broken = self.stuck_at(store, "D-SPACE", self.space_used(store));
+                self.world.record(if is_member { broken } else { broken.rule("store-47") });
+                self.is_oversized = true;
             }
             self.run_for(TICK)?;
         }
@@ -193,8 +247,14 @@ impl Cluster<'_> {
         )
     }
 
-    /// A failure that lists what each region's peers did last.
+    /// [`Self::stuck_at`] the last known leader of the region that was asked last.
     pub fn stuck(&self, id: &'static str, what: String) -> Broken {
+        let leader = self.clients.attempts.last().and_then(|attempt| self.scheduler.leader(attempt.region_id));
+        self.stuck_at(leader.unwrap_or(1), id, what)
+    }
+
+    /// A failure that lists what each region's peers did last, and the inputs of `store`.
+    pub fn stuck_at(&self, store: u64, id: &'static str, what: String) -> Broken {
         // A violation of safety is the likelier cause, and the more useful report.
         if let Err(broken) = self.check_history() {
             return broken;
@@ -230,6 +290,6 @@ impl Cluster<'_> {
                 (abbreviate(&record.operation.to_string()), attempt.region_id, attempt.store);
             let _ = write!(details, "\n  {operation}, to region {region} on store {store}: {response}");
         }
-        Broken::stuck(id, details)
+        Broken::stuck(id, details).at_node(store)
     }
 }

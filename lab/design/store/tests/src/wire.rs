@@ -1,8 +1,11 @@
 //! The checks of Raft messages, and their description in the trace.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
+use bytes::Bytes;
 use design_harness::sim_kit::clock::VirtualTime;
+use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked, Fields};
 use eraftpb::{Message, MessageType};
 use raft_rules::{OneVote, Rule, Said};
@@ -13,7 +16,11 @@ use store_interface::{Envelope, Peer};
 pub struct Wire {
     votes: OneVote,
     /// By region and term.
-    leaders: BTreeMap<(u64, u64), Peer>,
+    pub leaders: BTreeMap<(u64, u64), Peer>,
+    /// The last term in which each peer has led.
+    pub led: BTreeMap<u64, u64>,
+    /// The `extra` of each peer's latest heartbeat.
+    heartbeat_extras: BTreeMap<u64, Bytes>,
     /// The highest term and index that each peer has acknowledged.
     pub acknowledged: BTreeMap<u64, (u64, u64)>,
     /// The highest term and index that each region's leaders have replicated.
@@ -24,10 +31,9 @@ pub struct Wire {
 
 impl Wire {
     pub fn check(&mut self, envelope: &Envelope, now: VirtualTime) -> Checked {
-        let Envelope { region_id, from, to, raft: Some(message), .. } = envelope else { return Ok(()) };
-        if message.to != to.id {
-            let details = format!("a {} contains a Raft message for peer {}", summary(envelope), message.to);
-            return Err(Broken::contract("D-ENVELOPE", details));
+        let Envelope { region_id, from, raft: Some(message), extra, .. } = envelope else { return Ok(()) };
+        if message.msg_type() == MessageType::MsgHeartbeat {
+            self.heartbeat_extras.insert(from.id, extra.clone());
         }
         let voted = self.votes.hear(&Said::with(from.id, message));
         voted.map_err(|why| Broken::safety(OneVote::ID, format!("region {region_id}, store {}: {why}", from.store)))?;
@@ -43,7 +49,23 @@ impl Wire {
         }
     }
 
-    pub fn check_leader(&mut self, region_id: u64, peer: Peer, term: u64) -> Checked {
+    pub fn has_caught_up(&self, region_id: u64, follower: Peer) -> bool {
+        self.acknowledged.get(&follower.id) >= self.replicated.get(&region_id)
+    }
+
+    /// Divides an AppendEntries as a lower `max_size_per_msg` would, unless its `extra` may describe the entries.
+    pub fn divide(&self, envelope: &Envelope, rng: &mut SeededRng) -> Option<[Envelope; 2]> {
+        let whole = envelope.raft.as_ref().filter(|it| it.entries.len() > 1 && is(envelope, MessageType::MsgAppend))?;
+        self.heartbeat_extras.get(&envelope.from.id).filter(|extra| **extra == envelope.extra)?;
+        let mut prefix = whole.clone();
+        let entries = prefix.entries.split_off(rng.within(1..=whole.entries.len() as u64 - 1) as usize);
+        let last = prefix.entries.last()?;
+        let rest = Message { index: last.index, log_term: last.term, entries, ..prefix.clone() };
+        Some([prefix, rest].map(|part| Envelope { raft: Some(part), extra: envelope.extra.clone(), ..*envelope }))
+    }
+
+    fn check_leader(&mut self, region_id: u64, peer: Peer, term: u64) -> Checked {
+        self.led.insert(peer.id, term);
         let first = *self.leaders.entry((region_id, term)).or_insert(peer);
         if first == peer {
             return Ok(());
@@ -102,12 +124,20 @@ pub fn summary(envelope: &Envelope) -> String {
     format!("{kind} from {} to {}", name(envelope.from), name(envelope.to))
 }
 
-pub fn fields(envelope: &Envelope) -> Fields {
+/// Two messages have equal fields only if there was no progress between them. Reads and a solution's own messages
+/// advance no index, so they have a digest of their contents and of how many requests the sender has `served`.
+pub fn fields(envelope: &Envelope, served: u64) -> Fields {
+    let digest = |contents: &Bytes| {
+        let mut hasher = DefaultHasher::new();
+        (contents, served).hash(&mut hasher);
+        ("digest", (hasher.finish() % 1_000_000).into())
+    };
     let Some(message) = &envelope.raft else {
-        return vec![("what", format!("a message of the solution's own for peer {}", envelope.to.id).into())];
+        let what = format!("a message of the solution's own for peer {}", envelope.to.id);
+        return vec![("what", what.into()), digest(&envelope.extra)];
     };
     let index = if message.snapshot.is_some() { last_index(message) } else { message.index };
-    vec![
+    let mut fields = vec![
         ("type", message.msg_type().as_str_name().into()),
         ("term", message.term.into()),
         ("index", index.into()),
@@ -116,5 +146,7 @@ pub fn fields(envelope: &Envelope) -> Fields {
         ("commit", message.commit.into()),
         ("reject", u64::from(message.reject).into()),
         ("to_peer", envelope.to.id.into()),
-    ]
+    ];
+    fields.extend((!message.context.is_empty()).then(|| digest(&message.context)));
+    fields
 }

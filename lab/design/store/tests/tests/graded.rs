@@ -2,24 +2,33 @@
 
 use std::process::ExitCode;
 
-use design_harness::{Checked, Test};
-use test_design_store::scenarios::{Setup, efficiency, limits, membership, replication, snapshots, splits};
-use test_design_store::{INVARIANTS, Solution};
+use design_harness::{Checked, Graded, Test};
+use test_design_store::scenarios::{Setup, basic, efficiency, limits, membership, replication, snapshots, splits};
+use test_design_store::{INVARIANTS, SPECIFICATION, Solution, at_each_size};
 
 const SOLUTION: Solution = Solution { bootstrap: my_store::bootstrap, open: my_store::open };
 
-fn each_seed(name: &'static str, scenario: fn(Setup) -> Checked) -> ExitCode {
-    Test { name, invariants: INVARIANTS }.each_seed(|world| scenario(Setup { world, solution: SOLUTION }))
+fn test(name: &'static str) -> Graded<'static> {
+    let milestone = name[1..2].parse().expect("a test's name starts with its milestone");
+    Test { name, invariants: INVARIANTS }
+        .graded(&SPECIFICATION, move |world| basic::run(Setup { world, solution: SOLUTION }, milestone))
 }
 
-fn each_case(name: &'static str, scenario: fn(Setup, u64) -> Checked<bool>) -> ExitCode {
-    Test { name, invariants: INVARIANTS }.each_case(|world, case| scenario(Setup { world, solution: SOLUTION }, case))
+fn each_seed(name: &'static str, scenario: fn(Setup) -> Checked) -> ExitCode {
+    test(name).each_seed(|world| scenario(Setup { world, solution: SOLUTION }))
+}
+
+fn each_case(name: &'static str, scenario: impl Fn(Setup, u64) -> Checked<bool>) -> ExitCode {
+    test(name).each_case(|world, case| scenario(Setup { world, solution: SOLUTION }, case))
+}
+
+fn each_crash(name: &'static str, scenario: fn(Setup, u64) -> Checked<bool>) -> ExitCode {
+    test(name).each_case(at_each_size(|world, case| scenario(Setup { world, solution: SOLUTION }, case)))
 }
 
 /// Runs a large scenario with the first seed only.
 fn one_seed(name: &'static str, scenario: fn(Setup) -> Checked) -> ExitCode {
-    let test = Test { name, invariants: INVARIANTS };
-    test.each_case(|world, _| scenario(Setup { world, solution: SOLUTION }).map(|()| false))
+    each_case(name, |setup, case| if case == 0 { scenario(setup).map(|()| false) } else { Ok(false) })
 }
 
 #[test]
@@ -94,12 +103,12 @@ fn m1_many_keys_store() -> ExitCode {
 
 #[test]
 fn m1_many_regions_store() -> ExitCode {
-    one_seed("m1_many_regions_store", |setup| limits::many_regions(setup, 1))
+    each_case("m1_many_regions_store", |setup, case| limits::many_regions_in_case(setup, 1, case))
 }
 
 #[test]
 fn m1_crash_at_every_write_store() -> ExitCode {
-    each_case("m1_crash_at_every_write_store", replication::crash_at_every_write)
+    each_crash("m1_crash_at_every_write_store", replication::crash_at_every_write)
 }
 
 #[test]
@@ -129,7 +138,7 @@ fn m2_snapshot_covers_proposals_store() -> ExitCode {
 
 #[test]
 fn m2_snapshot_replaces_a_longer_log_store() -> ExitCode {
-    each_case("m2_snapshot_replaces_a_longer_log_store", snapshots::snapshot_replaces_a_longer_log)
+    each_crash("m2_snapshot_replaces_a_longer_log_store", snapshots::snapshot_replaces_a_longer_log)
 }
 
 #[test]
@@ -144,7 +153,7 @@ fn m2_snapshot_amid_commands_store() -> ExitCode {
 
 #[test]
 fn m2_crash_during_log_gc_store() -> ExitCode {
-    each_case("m2_crash_during_log_gc_store", snapshots::crash_during_log_gc)
+    each_crash("m2_crash_during_log_gc_store", snapshots::crash_during_log_gc)
 }
 
 #[test]
@@ -159,7 +168,7 @@ fn m2_many_keys_store() -> ExitCode {
 
 #[test]
 fn m2_crash_at_every_write_store() -> ExitCode {
-    each_case("m2_crash_at_every_write_store", snapshots::crash_at_every_write)
+    each_crash("m2_crash_at_every_write_store", snapshots::crash_at_every_write)
 }
 
 #[test]
@@ -214,7 +223,7 @@ fn m3_removed_peer_stays_removed_store() -> ExitCode {
 
 #[test]
 fn m3_crash_during_destruction_store() -> ExitCode {
-    each_case("m3_crash_during_destruction_store", membership::crash_during_destruction)
+    each_crash("m3_crash_during_destruction_store", membership::crash_during_destruction)
 }
 
 #[test]
@@ -264,7 +273,7 @@ fn m3_many_keys_store() -> ExitCode {
 
 #[test]
 fn m3_crash_at_every_write_store() -> ExitCode {
-    each_case("m3_crash_at_every_write_store", membership::crash_at_every_write)
+    each_crash("m3_crash_at_every_write_store", membership::crash_at_every_write)
 }
 
 #[test]
@@ -319,7 +328,7 @@ fn m4_replaced_before_the_split_store() -> ExitCode {
 
 #[test]
 fn m4_removed_before_the_split_store() -> ExitCode {
-    each_case("m4_removed_before_the_split_store", splits::removed_before_the_split)
+    each_crash("m4_removed_before_the_split_store", splits::removed_before_the_split)
 }
 
 #[test]
@@ -354,12 +363,12 @@ fn m4_many_keys_store() -> ExitCode {
 
 #[test]
 fn m4_many_regions_store() -> ExitCode {
-    one_seed("m4_many_regions_store", |setup| limits::many_regions(setup, 4))
+    each_case("m4_many_regions_store", |setup, case| limits::many_regions_in_case(setup, 4, case))
 }
 
 #[test]
 fn m4_crash_at_every_write_store() -> ExitCode {
-    each_case("m4_crash_at_every_write_store", splits::crash_at_every_write)
+    each_crash("m4_crash_at_every_write_store", splits::crash_at_every_write)
 }
 
 #[test]
@@ -369,6 +378,5 @@ fn m4_random_faults_store() -> ExitCode {
 
 #[test]
 fn m4_efficiency_store() -> ExitCode {
-    let test = Test { name: "m4_efficiency_store", invariants: INVARIANTS };
-    test.efficiency(|world| efficiency::efficiency(Setup { world, solution: SOLUTION }))
+    test("m4_efficiency_store").efficiency(|world| efficiency::efficiency(Setup { world, solution: SOLUTION }))
 }

@@ -9,11 +9,9 @@ use store_interface::{Epoch, Peer, Refusal, Region};
 use super::{Setup, region};
 use crate::cluster::{Cluster, LOSE_ALL, TICK};
 use crate::scheduler::Goal;
+use crate::size::{MANY_INPUTS, MANY_KEYS, MANY_REGIONS};
 use crate::workload::{ALL_KINDS, Kind, MAX_KEY_BYTES, MAX_VALUE_BYTES, SCAN_LIMITS, WRITES, pick};
 
-const MANY_KEYS: usize = 5_000;
-const MANY_INPUTS: usize = 1_000;
-const MANY_REGIONS: u64 = 128;
 const MAX_ID: u64 = u64::MAX - 1;
 /// The first three host the regions.
 const STORES: [u64; 4] = [1, 2, 257, 100_000];
@@ -52,7 +50,7 @@ fn start_unusual(setup: Setup) -> Checked<Cluster> {
         regions.push(Region { id, start: bounds[0].clone(), end: bounds[1].clone(), epoch, peers });
     }
     rng.shuffle(&mut regions);
-    let mut cluster = Cluster::with_stores(setup.world, setup.solution, &STORES, regions)?;
+    let mut cluster = setup.open(&STORES, regions)?;
     (cluster.scheduler.last_id, cluster.scheduler.id_increment) = (last_id, increment);
     cluster.scheduler.peer_order = Some(rng.fork("peers"));
     cluster.clients.request_id = if rng.chance(500) { u64::reverse_bits } else { |number| !number };
@@ -146,7 +144,7 @@ pub fn any_arguments(setup: Setup) -> Checked {
 
 /// A region of thousands of keys and several megabytes, written in steps of many inputs.
 pub fn many_keys(setup: Setup, milestone: u32) -> Checked {
-    let mut cluster = setup.one_region(3, if milestone == 2 { 3 } else { 2 })?;
+    let mut cluster = setup.start_small(3, vec![region(1, "", "", if milestone == 2 { 3 } else { 2 })])?;
     let keys = Vec::from_iter((0..MANY_KEYS).map(|number| Bytes::from(format!("k{number:04}"))));
     let puts = Vec::from_iter(keys.iter().enumerate().map(|(number, key)| {
         let length = if number % 35 == 0 { MAX_VALUE_BYTES } else { 8 };
@@ -196,6 +194,12 @@ pub fn many_keys(setup: Setup, milestone: u32) -> Checked {
 
 /// Many regions on each store. In milestone 4 they result from splits, of all regions at once.
 pub fn many_regions(setup: Setup, milestone: u32) -> Checked {
+    many_regions_in_case(setup, milestone, 0).map(drop)
+}
+
+/// Case 1 adds crashes while all regions are written, split or removed.
+pub fn many_regions_in_case(setup: Setup, milestone: u32, case: u64) -> Checked<bool> {
+    let Some(&crashes) = [false, true].get(case as usize) else { return Ok(false) };
     let key = |number: u64| Bytes::from(format!("k{number:03}"));
     let bound = |number| if number % MANY_REGIONS == 0 { Bytes::new() } else { key(number) };
     let mut width = if milestone == 4 { MANY_REGIONS } else { 1 };
@@ -204,7 +208,7 @@ pub fn many_regions(setup: Setup, milestone: u32) -> Checked {
         end: bound(number + width),
         ..region(number + 1, "", "", 2)
     });
-    let mut cluster = setup.start(2, regions.collect())?;
+    let mut cluster = setup.start_small(2, regions.collect())?;
     let keys = Vec::from_iter((0..MANY_REGIONS).map(key));
     cluster.execute_all(Kind::Put, &keys)?;
     while width > 1 {
@@ -212,15 +216,39 @@ pub fn many_regions(setup: Setup, milestone: u32) -> Checked {
         let scheduler = &mut cluster.scheduler;
         let splits = Vec::from_iter(middles.map(|key| scheduler.plan(scheduler.region_of(key).id, Goal::Split(key))));
         cluster.run_for(2 * TICK)?;
+        if crashes && width == 2 {
+            cluster.plan_repeated_crash(4 * MANY_REGIONS);
+        }
         cluster.stores().into_iter().try_for_each(|store| cluster.send_admin(store, &splits))?;
         splits.iter().try_for_each(|split| cluster.complete(split))?;
         width /= 2;
     }
     cluster.start_clients(32, 4, ALL_KINDS, 0);
     cluster.await_clients()?;
-    cluster.restart_all()?;
+    if crashes {
+        cluster.phase("writes to all regions in one step, and cuts the power");
+        let puts = Vec::from_iter(keys.iter().map(|key| {
+            let region = cluster.scheduler.region_of(key).clone();
+            let put = cluster.draw(Kind::Put, key, &region);
+            cluster.request(1, &region, put)
+        }));
+        cluster.input(1, puts)?;
+        cluster.run_for(TICK)?;
+        cluster.stores().into_iter().try_for_each(|store| cluster.restart(store, LOSE_ALL))?;
+    } else {
+        cluster.restart_all()?;
+    }
     cluster.start_clients(32, 2, WRITES, 0);
     cluster.await_clients()?;
+    if crashes && milestone == 4 {
+        cluster.phase("removes all peers from store 2 at once, with a crash");
+        let regions = cluster.own_regions();
+        let removals = Vec::from_iter(regions.iter().map(|it| cluster.scheduler.plan(it.id, Goal::Remove(2))));
+        cluster.plan_repeated_crash(6 * MANY_REGIONS);
+        cluster.stores().into_iter().try_for_each(|store| cluster.send_admin(store, &removals))?;
+        removals.iter().try_for_each(|removal| cluster.complete(removal))?;
+        cluster.await_space(2)?;
+    }
     cluster.scan_regions()?;
-    cluster.check_history()
+    cluster.check_history().map(|()| true)
 }

@@ -7,6 +7,7 @@ use store_interface::{Admin, Envelope, Refusal};
 use super::{Setup, is_between, races};
 use crate::cluster::{Cluster, ELECTION, KEEP_ALL, LOSE_ALL, TICK};
 use crate::scheduler::Goal;
+use crate::size::Size;
 use crate::wire::{holds, is};
 use crate::workload::{ALL_KINDS, KEYS, Kind, WRITES, pick};
 
@@ -53,7 +54,7 @@ impl Cluster<'_> {
 }
 
 pub fn transfers_leadership(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 3..=7, 0)?;
     cluster.start_clients(2, 10, ALL_KINDS, TICK);
     cluster.change(1, Goal::Transfer(2))?;
     cluster.phase("asks for a transfer to an unreachable peer");
@@ -169,12 +170,13 @@ pub fn added_peer_leads(setup: Setup) -> Checked {
 
 /// Store 3 learns of conf changes from its log or from a snapshot, may restart, and then leads.
 pub fn quorums_follow_conf_changes(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(5, 4)?;
+    let mut cluster = setup.any_region(4, 4..=6, 1)?;
     let needs_snapshot = cluster.rng.chance(400);
     if needs_snapshot {
         cluster.isolate(3);
     }
-    let goal = pick(&mut cluster.rng, &[Goal::Add(5), Goal::Remove(4)]);
+    let spare = cluster.machines.len() as u64;
+    let goal = pick(&mut cluster.rng, &[Goal::Add(spare), Goal::Remove(4)]);
     cluster.change(1, goal)?;
     if needs_snapshot {
         cluster.outgrow_log(&KEYS)?;
@@ -191,14 +193,15 @@ pub fn quorums_follow_conf_changes(setup: Setup) -> Checked {
 }
 
 pub fn interrupted_changes(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(5, 4)?;
-    let goal = pick(&mut cluster.rng, &[Goal::Transfer(3), Goal::Add(5), Goal::Remove(4)]);
+    let mut cluster = setup.any_region(4, 4..=6, 1)?;
+    let spare = cluster.machines.len() as u64;
+    let goal = pick(&mut cluster.rng, &[Goal::Transfer(3), Goal::Add(spare), Goal::Remove(4)]);
     cluster.interrupt(goal, 3)
 }
 
 /// A peer is destroyed amid commands that the others commit: its own proposals, or entries after its removal.
 pub fn commands_race_a_removal(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 3..=7, 0)?;
     let leader = pick(&mut cluster.rng, &[1, 3, 3]);
     cluster.change(1, Goal::Transfer(leader))?;
     cluster.execute_all(Kind::Put, &KEYS[..3])?;
@@ -335,7 +338,8 @@ pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
     cluster.change(1, Goal::Transfer(1))?;
     let old = cluster.recorded(|sent: &Envelope| sent.to.store == 3);
     if !old.iter().any(|sent| is(sent, MsgSnapshot)) {
-        return Err(cluster.stuck("L-SNAPSHOT", "the new peer on store 3 was not initialised by a MsgSnapshot".into()));
+        let details = "the new peer on store 3 was not initialised by a MsgSnapshot";
+        cluster.world.record(Broken::contract("L-SNAPSHOT", details).rule("store-46").at_node(3));
     }
     cluster.change(1, Goal::Remove(3))?;
     cluster.await_space(3)?;
@@ -349,9 +353,9 @@ pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
         cluster.deliver_late(3, &[late])?;
     }
     cluster.run_for(4 * TICK)?;
-    if !cluster.fits(3) {
+    if !cluster.is_oversized && !cluster.fits(3) {
         let details = format!("delayed messages brought a removed peer back\n{}", cluster.space_used(3));
-        return Err(Broken::safety("D-TOMBSTONE", details));
+        return Err(Broken::safety("D-TOMBSTONE", details).at_node(3));
     }
     cluster.phase("adds a new peer on the same store");
     cluster.unblock();
@@ -366,6 +370,10 @@ pub fn crash_during_destruction(setup: Setup, case: u64) -> Checked<bool> {
     cluster.change(1, Goal::Transfer(2))?;
     cluster.isolate(1);
     cluster.execute(Kind::Put, "b")?;
+    if cluster.size == Size::Keys {
+        // A peer that returns without some of its data then passes that on in a snapshot.
+        cluster.outgrow_log(&["b"])?;
+    }
     let removal = cluster.scheduler.plan(1, Goal::Remove(3));
     let has_crashed = cluster.crash_during(case, |cluster| {
         cluster.send_admin(2, std::slice::from_ref(&removal))?;

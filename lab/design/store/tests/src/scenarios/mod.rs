@@ -1,8 +1,10 @@
 //! One function for each graded test, by milestone, and the steps that several of them share.
 //!
 //! Region 1 starts with peer `10 + s` on store `s`, and a second region with peer `20 + s`. The scheduler allocates ids
-//! from 101. Only [`limits`] has other ids. No scenario removes a peer from store 1.
+//! from 101. Only [`limits`] and runs with many regions have other ids.
+//! No scenario removes a peer from store 1.
 
+pub mod basic;
 pub mod efficiency;
 pub mod limits;
 pub mod membership;
@@ -13,6 +15,7 @@ pub mod snapshots;
 pub mod splits;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use design_harness::sim_kit::history::Operation;
@@ -21,6 +24,7 @@ use eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResp
 use store_interface::{Envelope, Epoch, Peer, Region};
 
 use crate::cluster::{Cluster, CrashPoint, ELECTION, Event, LOSE_ALL, Solution, TICK};
+use crate::size::{Occasion, Size, add_neighbours};
 use crate::wire::{holds, is};
 use crate::workload::{Kind, READS, VALUE_BYTES, WRITES, pick};
 
@@ -41,9 +45,42 @@ impl<'a> Setup<'a> {
         self.start(stores, vec![region(1, "", "m", peers), region(2, "m", "", peers)])
     }
 
-    fn start(self, stores: u64, regions: Vec<Region>) -> Checked<Cluster<'a>> {
-        let mut cluster = Cluster::new(self.world, self.solution, stores, regions)?;
+    /// Starts one region, and `spare` stores without it. It has `usual` peers, but every fifth seed takes the next
+    /// number from `others`.
+    fn any_region(self, usual: u64, others: RangeInclusive<u64>, spare: u64) -> Checked<Cluster<'a>> {
+        let (seed, others) = (self.world.seed(), Vec::from_iter(others.filter(|&peers| peers != usual)));
+        let peers = if seed % 5 == 4 { others[(seed / 5) as usize % others.len()] } else { usual };
+        self.one_region((peers + spare).max(2), peers)
+    }
+
+    /// Starts the regions at the size that the seed selects.
+    fn start(self, stores: u64, mut regions: Vec<Region>) -> Checked<Cluster<'a>> {
+        let size = Size::of(self.world.seed());
+        if size == Size::Regions {
+            add_neighbours(&mut regions);
+        }
+        let mut cluster = self.start_small(stores, regions)?;
+        cluster.size = size;
+        match size {
+            Size::Small => {}
+            Size::Regions => (cluster.occasions, cluster.scheduler.last_id) = (Some(Vec::new()), 1_000),
+            Size::Keys => cluster.fill()?,
+            Size::Inputs => cluster.occasions = Some(Vec::new()),
+        }
+        Ok(cluster)
+    }
+
+    /// For the scenarios that have no fault, or choose their own size.
+    fn start_small(self, stores: u64, regions: Vec<Region>) -> Checked<Cluster<'a>> {
+        let mut cluster = self.open(&Vec::from_iter(1..=stores), regions)?;
         cluster.elect(1)?;
+        Ok(cluster)
+    }
+
+    fn open(self, stores: &[u64], regions: Vec<Region>) -> Checked<Cluster<'a>> {
+        self.world.stop_loops();
+        let mut cluster = Cluster::with_stores(self.world, self.solution, stores, regions)?;
+        cluster.divides_appends = cluster.world.seed() % 5 == 3;
         Ok(cluster)
     }
 }
@@ -99,7 +136,11 @@ impl Cluster<'_> {
 
     /// Writes more than stores 1 and 2 may keep, and waits for their log GC. A peer that misses this needs a snapshot.
     fn outgrow_log(&mut self, keys: &[&'static str]) -> Checked {
+        self.add_inputs(Occasion::LogGc, keys[0])?;
         keys.iter().cycle().take(self.writes_to_outgrow_log()).try_for_each(|key| self.execute(Kind::Put, key))?;
+        if self.is_large() {
+            return self.pause_for_log_gc();
+        }
         self.await_space(1)?;
         self.await_space(2)
     }
@@ -110,19 +151,30 @@ impl Cluster<'_> {
     }
 
     fn writes_to_outgrow_log(&self) -> usize {
-        self.allowance(1).max(self.allowance(2)) / VALUE_BYTES + 2
+        // A large run's limit is out of reach. It writes what a small one does, and cannot insist on a snapshot.
+        if self.is_large() { 50 } else { self.allowance(1).max(self.allowance(2)) / VALUE_BYTES + 2 }
     }
 
     /// Runs `part` with the crash that `case` selects: one of four kinds, before one of the writes and syncs. Returns
-    /// whether the crash occurred.
+    /// whether there is a further case. A large run tries only the crashes around bulk writes, and one at the end.
     fn crash_during(&mut self, case: u64, part: impl FnOnce(&mut Self) -> Checked) -> Checked<bool> {
         let kinds = [(LOSE_ALL, true), (LOSE_ALL, false), ([true, false], false), ([false, true], false)];
+        let case = if self.size == Size::Regions { self.rng.below(400) } else { case };
         let (survival, of_all_stores) = kinds[case as usize % kinds.len()];
-        self.crash_point = Some(CrashPoint { after: case / kinds.len() as u64, survival, of_all_stores });
+        self.crash_point = Some(match self.size {
+            Size::Keys | Size::Inputs => CrashPoint { after: case, survival: None, of_all_stores: false },
+            _ => CrashPoint { after: case / kinds.len() as u64, survival: Some(survival), of_all_stores },
+        });
         let repeats = self.second_crash.is_some();
+        self.add_inputs(Occasion::Crash, "b")?;
+        self.occasions = None;
         part(self)?;
         self.run_for(2 * TICK)?;
-        Ok(self.crash_point.take().is_none() || repeats && self.second_crash.is_none())
+        let has_crashed = self.crash_point.take().is_none() || repeats && self.second_crash.is_none();
+        if self.is_large() && !has_crashed {
+            self.restart_all()?;
+        }
+        Ok(has_crashed && self.size != Size::Regions)
     }
 
     /// Lets stores 1 and 2, which must be unable to reach each other, campaign in the same term, while their vote

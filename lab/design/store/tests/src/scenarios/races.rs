@@ -1,7 +1,7 @@
 //! Races between clients' commands and a change of leader. Milestone 1 runs them on a first region, and later
 //! milestones on added peers and on the right half of a split.
 //!
-//! Each needs a region that holds all of [`KEYS`], has peers on stores 1 to 3, and is led by `leader`.
+//! Each needs a region that holds all of [`KEYS`], has a peer on each of three or more stores, and is led by `leader`.
 
 use design_harness::sim_kit::faults::Fault;
 use design_harness::{Checked, MILLISECOND};
@@ -32,8 +32,8 @@ pub fn repeat_earlier_milestones(cluster: &mut Cluster, region_id: u64) -> Check
     }
 }
 
-fn followers(leader: u64) -> [u64; 2] {
-    [leader % 3 + 1, (leader + 1) % 3 + 1]
+fn followers(cluster: &Cluster, leader: u64) -> Vec<u64> {
+    cluster.stores().into_iter().filter(|&store| store != leader).collect()
 }
 
 /// An isolated leader appends writes. Fewer entries of another leader then replace them.
@@ -48,15 +48,15 @@ pub fn overwritten_proposals(cluster: &mut Cluster, leader: u64) -> Checked {
     cluster.submit_reads(leader, &region, "e")?;
     cluster.execute(kind, "w")?;
     cluster.run_for(10 * TICK)?;
-    let [one, other] = followers(leader);
-    let (successor, follower) =
-        if cluster.scheduler.leader(region.id) == Some(one) { (one, other) } else { (other, one) };
+    let mut others = followers(cluster, leader);
+    others.sort_by_key(|&store| cluster.scheduler.leader(region.id) != Some(store));
+    let (current, lagging) = others.split_at(others.len().div_ceil(2));
     cluster.unblock();
-    cluster.isolate(follower);
+    lagging.iter().for_each(|&store| cluster.isolate(store));
     cluster.execute(Kind::Put, "t")?;
     // If the old tail reappears, the log ends in an old term, and its peer votes for one that lacks the last write.
-    cluster.phase("restarts the old leader, and lets only the lagging follower campaign");
-    cluster.crash(successor, LOSE_ALL, None);
+    cluster.phase("restarts the old leader, and lets only the lagging followers campaign");
+    current.iter().for_each(|&store| cluster.crash(store, LOSE_ALL, None));
     cluster.restart(leader, LOSE_ALL)?;
     cluster.frozen.insert(leader);
     cluster.unblock();
@@ -119,21 +119,23 @@ pub fn new_leader_reads(cluster: &mut Cluster, leader: u64) -> Checked {
     cluster.crash(leader, LOSE_ALL, None);
     cluster.block(|sent| is(sent, MsgAppendResponse));
     for _ in 0..5 {
-        followers(leader).into_iter().try_for_each(|store| cluster.submit_reads(store, &region, "b"))?;
+        followers(cluster, leader).into_iter().try_for_each(|store| cluster.submit_reads(store, &region, "b"))?;
         cluster.run_for(5 * TICK)?;
     }
     Ok(())
 }
 
-/// Two stores commit a write and lose power. One of them, whose disk is slow, must then pass it on to the third.
+/// A bare majority commits a write and loses power. A member whose disk is slow must then pass it on to the others.
 pub fn writes_survive(cluster: &mut Cluster, leader: u64) -> Checked {
     cluster.execute_all(Kind::Put, &KEYS[..2])?;
-    let [follower, absent] = followers(leader);
-    let (slow, other) = if cluster.rng.chance(500) { (leader, follower) } else { (follower, leader) };
-    cluster.isolate(absent);
+    let mut quorum = followers(cluster, leader);
+    let absent = quorum.split_off(quorum.len().div_ceil(2));
+    quorum.insert(usize::from(cluster.rng.chance(500)), leader);
+    let slow = quorum[0];
+    absent.iter().for_each(|&store| cluster.isolate(store));
     cluster.world.inject(&Fault::SetDisk { store: slow, sync_micros: 20 * MILLISECOND });
     cluster.write_each(&["b"])?;
-    cluster.crash(other, LOSE_ALL, None);
+    quorum[1..=absent.len()].iter().for_each(|&store| cluster.crash(store, LOSE_ALL, None));
     cluster.restart(slow, LOSE_ALL)?;
     cluster.unblock();
     cluster.execute(Kind::Scan, "b")

@@ -6,6 +6,7 @@ use eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
 
 use crate::cluster::{Cluster, CrashPoint, TICK};
 use crate::scheduler::Goal;
+use crate::size::{Occasion, Size};
 use crate::wire::is;
 use crate::workload::{ALL_KINDS, KEYS, Kind, WRITES, pick};
 
@@ -25,6 +26,7 @@ impl Cluster<'_> {
             // A crash at a random time rarely falls between two writes of a step.
             if self.rng.chance(40) {
                 self.plan_repeated_crash(20);
+                self.add_inputs(Occasion::Crash, "b")?;
             }
             if milestone >= 3 {
                 self.request_random_change(if milestone >= 4 { 150 } else { 0 })?;
@@ -37,6 +39,8 @@ impl Cluster<'_> {
     /// Crashes a store at one of the cluster's next `points` writes and syncs, and again a few later.
     pub(super) fn plan_repeated_crash(&mut self, points: u64) {
         let (after, survival) = (self.rng.below(points), [self.rng.chance(500), self.rng.chance(500)]);
+        let is_in_bulk = matches!(self.size, Size::Keys | Size::Inputs) && self.rng.chance(700);
+        let (after, survival) = if is_in_bulk { (0, None) } else { (after, Some(survival)) };
         self.crash_point = Some(CrashPoint { after, survival, of_all_stores: false });
         self.second_crash = Some(self.rng.below(5));
     }
@@ -78,7 +82,7 @@ impl Cluster<'_> {
         let region = self.scheduler.region_of(&key).clone();
         let store = pick(&mut self.rng, &stores);
         let goal = match region.peer_on(store) {
-            _ if self.scheduler.regions.len() < 5 && self.rng.chance(split_permille) => Goal::Split(&key),
+            _ if self.own_regions().len() < 5 && self.rng.chance(split_permille) => Goal::Split(&key),
             None => Goal::Add(store),
             Some(_) if store == 1 || self.rng.chance(400) => Goal::Transfer(store),
             Some(_) => Goal::Remove(store),

@@ -5,18 +5,19 @@ use eraftpb::MessageType::{MsgAppend, MsgRequestVote};
 use store_interface::Refusal;
 
 use super::{Setup, is_between, races, region};
-use crate::cluster::{Cluster, ELECTION, LOSE_ALL, TICK};
+use crate::cluster::{ELECTION, LOSE_ALL, TICK};
+use crate::size::{Occasion, Size};
 use crate::wire::is;
 use crate::workload::{ALL_KINDS, KEYS, Kind, WRITES, pick};
 
 fn run_race(setup: Setup, race: races::Race) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 3..=7, 0)?;
     race(&mut cluster, 1)?;
     cluster.finish(1)
 }
 
 pub fn serves_requests(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 1..=7, 0)?;
     for kind in [Kind::Get, Kind::Swap, Kind::Put, Kind::Swap, Kind::Scan, Kind::Delete, Kind::Get] {
         cluster.execute(kind, "e")?;
     }
@@ -26,7 +27,7 @@ pub fn serves_requests(setup: Setup) -> Checked {
 }
 
 pub fn routes_requests(setup: Setup) -> Checked {
-    let mut cluster = setup.start(4, vec![region(1, "", "m", 3), region(2, "m", "", 1)])?;
+    let mut cluster = setup.start_small(4, vec![region(1, "", "m", 3), region(2, "m", "", 1)])?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     cluster.execute_all(Kind::Scan, &["b", "n"])?;
     cluster.phase("sends requests to a follower, and to stores without the region");
@@ -38,7 +39,7 @@ pub fn routes_requests(setup: Setup) -> Checked {
 }
 
 pub fn keeps_time(setup: Setup) -> Checked {
-    let mut cluster = setup.two_regions(3, 3)?;
+    let mut cluster = setup.start_small(3, vec![region(1, "", "m", 3), region(2, "m", "", 3)])?;
     if cluster.rng.chance(500) {
         cluster.restart_all()?;
     }
@@ -91,7 +92,16 @@ pub fn replaced_proposals_commit(setup: Setup) -> Checked {
 }
 
 pub fn votes_survive(setup: Setup) -> Checked {
-    let mut cluster = Cluster::new(setup.world, setup.solution, 3, vec![region(1, "", "", 3)])?;
+    let mut cluster = match Size::of(setup.world.seed()) {
+        Size::Small => setup.open(&[1, 2, 3], vec![region(1, "", "", 3)])?,
+        _ => {
+            let mut cluster = setup.one_region(3, 3)?;
+            cluster.add_inputs(Occasion::Crash, "b")?;
+            cluster.run_for(TICK)?;
+            cluster.restart_all()?;
+            cluster
+        }
+    };
     // With ticks, store 3 may learn of the term first, so that only its vote changes later.
     if cluster.rng.chance(500) {
         cluster.frozen.insert(3);

@@ -6,20 +6,26 @@ use design_harness::{Checked, MILLISECOND};
 use eraftpb::MessageType::{MsgAppend, MsgSnapshot};
 use store_interface::Envelope;
 
-use super::Setup;
-use crate::cluster::{Cluster, LOSE_ALL, PATIENCE, TICK};
+use super::{Setup, region};
+use crate::cluster::{Cluster, ELECTION, LOSE_ALL, PATIENCE, TICK};
 use crate::wire::is;
 use crate::workload::{KEYS, Kind};
 
 impl Cluster<'_> {
-    /// Waits until a snapshot of the region is sent to a store that needs one.
-    pub(super) fn await_snapshot(&mut self, region_id: u64, store: u64) -> Checked<Rc<Envelope>> {
+    /// Waits until a snapshot of the region is sent to a store that needs one. It may need none if the space limit
+    /// has not forced log GC.
+    pub(super) fn await_snapshot(&mut self, region_id: u64, store: u64) -> Checked<Option<Rc<Envelope>>> {
         let matches = |sent: &Envelope| is(sent, MsgSnapshot) && (sent.region_id, sent.to.store) == (region_id, store);
+        if self.is_large() || self.is_oversized {
+            return self.await_message(2 * ELECTION, matches);
+        }
         let what = format!(
             "no MsgSnapshot of region {region_id} is sent to store {store}, whose peer is new or has missed more \
-             writes than a log may hold.\nThe space limit also applies to entries that are only in memory [store-31]"
+             writes than a log may hold.\nThe space limit also applies to entries that are only in memory"
         );
-        self.await_message(PATIENCE, matches)?.ok_or_else(|| self.stuck("L-SNAPSHOT", what))
+        let snapshot = self.await_message(PATIENCE, matches)?;
+        let leader = self.scheduler.leader(region_id).unwrap_or(1);
+        snapshot.map(Some).ok_or_else(|| self.stuck_at(leader, "L-SNAPSHOT", what))
     }
 }
 
@@ -45,7 +51,7 @@ pub fn bounds_any_log(setup: Setup, case: u64) -> Checked<bool> {
         (Kind::Get, 40, Some(1)),
     ];
     let Some(&(kind, count, restart_interval)) = workloads.get(case as usize) else { return Ok(false) };
-    let mut cluster = setup.one_region(2, 2)?;
+    let mut cluster = setup.start_small(2, vec![region(1, "", "", 2)])?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     for number in 0..count {
         if restart_interval.is_some_and(|interval| number % interval == 0) {
@@ -78,14 +84,14 @@ pub fn catches_up(setup: Setup) -> Checked {
     cluster.phase("delays the snapshot while the other region changes");
     cluster.execute(Kind::Put, if region_id == 1 { "n" } else { "k" })?;
     cluster.run_for(4 * TICK)?;
-    cluster.deliver_late(3, &[snapshot])?;
+    cluster.deliver_late(3, snapshot.as_slice())?;
     cluster.run_for(2 * TICK)?;
     cluster.restart(3, LOSE_ALL)?;
     cluster.finish(2)
 }
 
 pub fn lost_and_late_snapshots(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 3..=7, 0)?;
     cluster.isolate(3);
     cluster.outgrow_log(&KEYS)?;
     cluster.phase("loses the snapshots for store 3");
@@ -94,11 +100,11 @@ pub fn lost_and_late_snapshots(setup: Setup) -> Checked {
     let old = cluster.await_snapshot(1, 3)?;
     cluster.execute_all(Kind::Put, &KEYS[1..3])?;
     let new = cluster.await_snapshot(1, 3)?;
-    cluster.deliver_late(3, &[old.clone(), new.clone()])?;
+    cluster.deliver_late(3, &[old.as_slice(), new.as_slice()].concat())?;
     cluster.unblock();
     cluster.execute_all(Kind::Put, &KEYS[2..5])?;
     cluster.run_for(6 * TICK)?;
-    cluster.deliver_late(3, &[new, old])?;
+    cluster.deliver_late(3, &[new.as_slice(), old.as_slice()].concat())?;
     cluster.finish(2)
 }
 
@@ -140,7 +146,7 @@ pub fn snapshot_amid_commands(setup: Setup) -> Checked {
 
 /// A snapshot replaces a deposed leader's log. Some of its proposals were committed, and the others were not.
 pub fn snapshot_covers_proposals(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 3..=7, 0)?;
     cluster.elect(3)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     cluster.leave_undecided(3)?;
@@ -169,8 +175,9 @@ pub fn snapshot_replaces_a_longer_log(setup: Setup, case: u64) -> Checked<bool> 
     cluster.block(|sent| is(sent, MsgSnapshot));
     let snapshot = cluster.await_snapshot(1, 3)?;
     // Four of five cases crash again, at one of the first writes and syncs of recovery.
-    cluster.second_crash = (case % 5).checked_sub(1);
-    let has_crashed = cluster.crash_during(case / 5, |cluster| cluster.deliver_late(3, &[snapshot]))?;
+    let (case, again) = if cluster.is_large() { (case, 1) } else { (case / 5, case % 5) };
+    cluster.second_crash = again.checked_sub(1);
+    let has_crashed = cluster.crash_during(case, |cluster| cluster.deliver_late(3, snapshot.as_slice()))?;
     cluster.phase("isolates the other follower, so that a write needs store 3 and no newer snapshot repairs it");
     cluster.unblock();
     cluster.isolate(if cluster.scheduler.leader(1) == Some(1) { 2 } else { 1 });

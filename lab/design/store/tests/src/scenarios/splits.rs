@@ -5,7 +5,7 @@ use eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeatResponse, M
 use store_interface::Envelope;
 
 use super::{Setup, is_between, races};
-use crate::cluster::{Cluster, ELECTION, KEEP_ALL, LOSE_ALL, TICK};
+use crate::cluster::{Cluster, ELECTION, KEEP_ALL, LOSE_ALL, PATIENCE, TICK};
 use crate::scheduler::Goal;
 use crate::wire::{holds, is, last_index};
 use crate::workload::{ALL_KINDS, KEYS, Kind, pick};
@@ -26,7 +26,7 @@ impl Cluster<'_> {
 }
 
 pub fn splits_regions(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(3, 3)?;
+    let mut cluster = setup.any_region(3, 1..=7, 0)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     let whole = cluster.region(1);
     cluster.start_clients(2, 8, ALL_KINDS, TICK);
@@ -46,7 +46,9 @@ pub fn splits_regions(setup: Setup) -> Checked {
     let scan = cluster.submit(1, &whole, Kind::Scan, "b")?;
     cluster.run_for(TICK)?;
     if cluster.clients.attempts[scan].response == Some(Ok(())) {
-        return Err(Broken::safety("D-RANGE", "store 1: region 1 executed a scan of both halves after the split"));
+        return Err(
+            Broken::safety("D-RANGE", "store 1: region 1 executed a scan of both halves after the split").at_node(1)
+        );
     }
     cluster.phase("asks for splits at keys that are not strictly inside their regions");
     for (region_id, key) in [(right, "n"), (right, "e"), (1, "n"), (1, "t")] {
@@ -84,7 +86,13 @@ pub fn right_half_is_a_region(setup: Setup) -> Checked {
         cluster.block(move |sent| sent.region_id == right && is(sent, MsgSnapshot));
     }
     for store in [2, 3] {
-        cluster.change(right, Goal::Transfer(store))?;
+        let transfer = cluster.scheduler.plan(right, Goal::Transfer(store));
+        if !cluster.pursue(&transfer, PATIENCE)? {
+            cluster.unblock();
+            cluster.complete(&transfer)?;
+            let details = format!("store {store} can lead the right half only after a snapshot of it");
+            cluster.world.record(Broken::contract("L-CONF", details).rule("store-59").at_node(store));
+        }
     }
     cluster.unblock();
     races::repeat_earlier_milestones(&mut cluster, right)?;
@@ -92,7 +100,7 @@ pub fn right_half_is_a_region(setup: Setup) -> Checked {
 }
 
 pub fn interrupted_split(setup: Setup) -> Checked {
-    setup.one_region(4, 3)?.interrupt(Goal::Split(b"n"), 4)
+    setup.any_region(3, 3..=6, 1)?.interrupt(Goal::Split(b"n"), 4)
 }
 
 pub fn misses_changes(setup: Setup) -> Checked {
@@ -186,9 +194,9 @@ pub fn read_spans_a_split(setup: Setup) -> Checked {
 
 /// Requests for the same epoch reach the leader before any of them is applied. Only one may take effect.
 pub fn split_races_conf_change(setup: Setup) -> Checked {
-    let mut cluster = setup.one_region(4, 3)?;
+    let mut cluster = setup.any_region(3, 3..=6, 1)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
-    let conf_change = if cluster.rng.chance(500) { Goal::Add(4) } else { Goal::Remove(3) };
+    let conf_change = if cluster.rng.chance(500) { Goal::Add(cluster.machines.len() as u64) } else { Goal::Remove(3) };
     let goals = [conf_change, Goal::Split(b"n"), Goal::Split(b"h")];
     let mut rivals = goals.map(|goal| cluster.scheduler.plan(1, goal));
     cluster.rng.shuffle(&mut rivals);
@@ -250,10 +258,10 @@ pub fn snapshots_overlap_each_other(setup: Setup) -> Checked {
     // A solution may wait with the new region's snapshot until the parent has caught up.
     let is_for_child = |sent: &Envelope| (sent.region_id, sent.to.store) == (right, 4) && is(sent, MsgSnapshot);
     let child = cluster.await_message(2 * ELECTION, is_for_child)?;
-    let mut snapshots = Vec::from_iter(child.into_iter().chain([parent]));
+    let mut snapshots = Vec::from_iter(child.into_iter().chain(parent));
     cluster.rng.shuffle(&mut snapshots);
     if cluster.rng.chance(300) {
-        cluster.deliver_late(4, &snapshots[..1])?;
+        cluster.deliver_late(4, &snapshots[..snapshots.len().min(1)])?;
         cluster.run_for(TICK)?;
         cluster.restart(4, LOSE_ALL)?;
     }

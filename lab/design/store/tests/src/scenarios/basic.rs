@@ -1,0 +1,51 @@
+//! The basic runs, which tell a milestone with a mistake from one that is missing.
+//!
+//! Invariant: one client sends one request at a time, and no store restarts.
+
+use design_harness::Checked;
+
+use super::Setup;
+use crate::cluster::{Cluster, ELECTION, PATIENCE, TICK};
+use crate::scheduler::Goal;
+use crate::workload::{Kind, VALUE_BYTES};
+
+/// Several times as many as a log may hold.
+const WRITES: usize = 200;
+
+/// Uses the feature of `milestone`, and then reads and writes on stores that only that feature has prepared.
+pub fn run(setup: Setup, milestone: u32) -> Checked {
+    let mut cluster = setup.one_region(if milestone == 3 { 4 } else { 3 }, 3)?;
+    cluster.execute_all(Kind::Put, &["b", "w"])?;
+    match milestone {
+        1 => {
+            [Kind::Swap, Kind::Scan, Kind::Delete].into_iter().try_for_each(|kind| cluster.execute(kind, "e"))?;
+            cluster.run_for(4 * TICK)?;
+            cluster.world.crash(1, None);
+        }
+        2 => compact_and_catch_up(&mut cluster)?,
+        3 => [Goal::Add(4), Goal::Transfer(4), Goal::Remove(3)].into_iter().try_for_each(|goal| {
+            cluster.change(1, goal)?;
+            cluster.run_for(ELECTION)
+        })?,
+        _ => drop(cluster.split("n")?),
+    }
+    cluster.execute_all(Kind::Put, &["h", "t"])?;
+    cluster.execute_all(Kind::Get, &["b", "e", "h", "t", "w"])?;
+    cluster.check_history()
+}
+
+fn compact_and_catch_up(cluster: &mut Cluster) -> Checked {
+    cluster.execute_all(Kind::Put, &["b"; WRITES])?;
+    let has_shrunk = |cluster: &Cluster| cluster.machines.values().any(|it| it.bytes() < WRITES * VALUE_BYTES);
+    if !cluster.run_until(PATIENCE, has_shrunk)? {
+        return Err(cluster.stuck("D-SPACE", format!("every store still holds all {WRITES} values of one key")));
+    }
+    // Store 3 is away long enough that no snapshot is sent to it and lost.
+    cluster.isolate(3);
+    cluster.frozen.insert(3);
+    cluster.run_for(2 * ELECTION)?;
+    cluster.execute_all(Kind::Put, &["w"; WRITES])?;
+    cluster.pause_for_log_gc()?;
+    cluster.heal()?;
+    cluster.elect(3)
+}
