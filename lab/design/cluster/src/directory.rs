@@ -13,8 +13,10 @@ use design_stack::Layers;
 
 use crate::member::Member;
 
-/// The version of the directory's layout.
-const FORMAT: &str = "1";
+/// The version of the directory's layout and of the journals. Format 2 writes a checkpoint in slices.
+const FORMAT: &str = "2";
+/// A directory gets the current format when this program is installed in it, before any process writes.
+const READABLE_FORMATS: [&str; 2] = ["1", FORMAT];
 const FORMAT_PREFIX: &str = "my-cluster-format=";
 const MANIFEST: &str = "manifest";
 const NEW_MANIFEST: &str = "manifest.new";
@@ -82,7 +84,10 @@ impl Directory {
         ensure!(self.has_cluster()?, "there is no cluster in {name}; start one with `make my-cluster`");
         let text = fs::read_to_string(self.0.join(MANIFEST))?;
         let format = text[FORMAT_PREFIX.len()..].lines().next().unwrap_or_default();
-        ensure!(format == FORMAT, "{name} has format {format}, not {FORMAT}; delete it with `make my-clean`");
+        ensure!(
+            READABLE_FORMATS.contains(&format),
+            "{name} has format {format}, not {FORMAT}; delete it with `make my-clean`"
+        );
         Manifest::parse(&text)
             .with_context(|| format!("{name} has a corrupted manifest; delete it with `make my-clean`"))
     }
@@ -161,10 +166,20 @@ mod tests {
     }
 
     #[test]
+    fn a_manifest_of_format_1_is_read_and_saved_as_format_2() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, path) = (Directory(root.path().to_owned()), root.path().join(MANIFEST));
+        let old = "my-cluster-format=1\nid=7\nport=2479\ngiven=raft\ndata=your store, your transactions\n";
+        fs::write(&path, old).unwrap();
+        directory.save(&directory.manifest().unwrap()).unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), old.replace("format=1", "format=2"));
+    }
+
+    #[test]
     fn other_files_and_other_formats_are_refused() {
         let root = tempfile::tempdir().unwrap();
         let directory = Directory(root.path().to_owned());
-        for (text, expected) in [("a list", "but no cluster"), ("my-cluster-format=2\n", "has format 2")] {
+        for (text, expected) in [("a list", "but no cluster"), ("my-cluster-format=3\n", "has format 3")] {
             fs::write(root.path().join(MANIFEST), text).unwrap();
             assert!(directory.manifest().is_err_and(|error| error.to_string().contains(expected)));
         }

@@ -1,5 +1,7 @@
 //! Tests of the glue and the stand-ins, on the reference solutions. Handouts do not have this file.
 
+mod journal;
+
 use std::process::ExitCode;
 use std::time::Duration;
 

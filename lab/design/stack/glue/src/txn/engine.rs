@@ -1,6 +1,7 @@
 //! The engine of one shard: a map in memory, and a task that writes its changes to the journal.
 //!
 //! Invariant: the map holds exactly the batches that are durable. Batches that wait share one write (group commit).
+//! Such groups take turns with the slices of a checkpoint, so a write waits for at most one slice.
 
 use std::cell::RefCell;
 use std::ops::Bound;
@@ -32,11 +33,12 @@ impl ShardEngine {
     async fn write_journal(self: Rc<Self>, mut journal: Journal) {
         loop {
             let group = self.queue.take();
-            if group.is_empty() {
+            if group.is_empty() && !journal.needs_checkpoint() {
                 self.queued.wait().await;
                 continue;
             }
-            journal.append(batch::encode(group.iter().flat_map(|(batch, _)| batch.clone()).collect())).await;
+            let changes = batch::encode(group.iter().flat_map(|(batch, _)| batch.clone()).collect());
+            journal.append(changes.clone()).await;
             for (batch, writer) in group {
                 // A batch becomes visible exactly when its `write` returns, so that task applies it, in the journal's order.
                 let (applied, has_applied) = oneshot::channel();
@@ -45,8 +47,8 @@ impl ShardEngine {
                 }
             }
             if journal.needs_checkpoint() {
-                let contents = batch::encode_all(&self.pairs.borrow());
-                journal.checkpoint(contents).await;
+                // A slice as large as the group keeps pace with any load, which bounds the journal.
+                journal.advance_checkpoint(&self.pairs, changes.len()).await;
             }
         }
     }

@@ -1,19 +1,22 @@
 //! The write-ahead log of one shard, as numbered records in the store.
 //!
-//! A batch takes one record or several, and counts once its last one exists. A checkpoint is a batch with the shard's
-//! whole contents, after which the earlier records are deleted.
+//! A batch takes one record or several, and counts once its last one exists. A checkpoint writes the current value of
+//! every key again, in slices, which are ordinary batches between the others. Replaying the journal from its first slice
+//! then restores the shard. A final record says so, after which the earlier records are deleted.
 //!
 //! Invariant: records are written one at a time, each by a compare-and-swap that expects no value. A request without a
 //! response may take effect at any later time, even after the gateway has restarted. It then finds its number taken, or
 //! leaves a record before the checkpoint, where recovery ignores and deletes it.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use store_interface::{Command, Reply};
+use txn_interface::Batch;
 
 use crate::batch::{self, Pairs};
 use crate::gateway::Shared;
@@ -24,6 +27,8 @@ pub const CORRUPT_JOURNAL: &str = "the store has lost or changed an acknowledged
 
 /// How many records are deleted concurrently.
 const DELETES: usize = 8;
+/// What the encoding of a batch adds to a key and a value of ordinary sizes, at most.
+const PAIR_OVERHEAD: usize = 9;
 
 #[derive(Clone, PartialEq, Message)]
 struct Record {
@@ -35,6 +40,7 @@ struct Record {
     /// In the last record of a batch, the number of its first.
     #[prost(uint64, optional, tag = "3")]
     first: Option<u64>,
+    /// Only format 1 of the data directory wrote this: the batch has the shard's whole contents.
     #[prost(bool, tag = "4")]
     is_checkpoint: bool,
     #[prost(bytes = "bytes", tag = "5")]
@@ -42,6 +48,42 @@ struct Record {
     /// Of `part`.
     #[prost(fixed32, tag = "6")]
     checksum: u32,
+    /// In the final record of a checkpoint, the number of its first.
+    #[prost(uint64, optional, tag = "7")]
+    start: Option<u64>,
+}
+
+impl Record {
+    /// If it completes a checkpoint, the first record that is still needed.
+    fn checkpoint_start(&self) -> Option<u64> {
+        self.start.or(self.first.filter(|_| self.is_checkpoint))
+    }
+}
+
+/// A checkpoint in progress. A crash abandons it.
+struct Checkpoint {
+    start: u64,
+    /// The journal's bytes before `start`.
+    obsolete_bytes: usize,
+    /// The keys that existed at `start`, and are in no slice yet.
+    keys: VecDeque<Bytes>,
+}
+
+impl Checkpoint {
+    /// The next pairs that fit into `bytes`, but at least one unless none is left.
+    fn next_slice(&mut self, pairs: &Pairs, bytes: usize) -> Batch {
+        let (mut slice, mut size) = (Batch::new(), 0);
+        while let Some(key) = self.keys.pop_front() {
+            let Some(value) = pairs.get(&key) else { continue };
+            size += key.len() + value.len() + PAIR_OVERHEAD;
+            if size > bytes && !slice.is_empty() {
+                self.keys.push_front(key);
+                break;
+            }
+            slice.push((key, Some(value.clone())));
+        }
+        slice
+    }
 }
 
 pub struct Journal {
@@ -51,19 +93,20 @@ pub struct Journal {
     /// The first record that is still needed.
     start: u64,
     next: u64,
-    /// The bytes from `start` on, and how many of them are the checkpoint.
+    /// The bytes from `start` on, and how many there were when the last checkpoint ended.
     bytes: usize,
     checkpoint_bytes: usize,
+    checkpoint: Option<Checkpoint>,
 }
 
 impl Journal {
     /// Opens the journal, and returns the shard's contents.
     pub async fn recover(shared: Rc<Shared>, shard: u8) -> (Self, Pairs) {
         let writer = shared.request_ids.next();
-        let mut journal = Self { shared, shard, writer, start: 0, next: 0, bytes: 0, checkpoint_bytes: 0 };
+        let mut journal =
+            Self { shared, shard, writer, start: 0, next: 0, bytes: 0, checkpoint_bytes: 0, checkpoint: None };
         let mut obsolete = journal.read_and_fence().await;
-        let checkpoint = obsolete.values().rev().find_map(|record| record.first.filter(|_| record.is_checkpoint));
-        journal.start = checkpoint.unwrap_or(0);
+        journal.start = obsolete.values().rev().find_map(Record::checkpoint_start).unwrap_or(0);
         let records = obsolete.split_off(&journal.start);
         if let Some(missing) = (journal.start..journal.next).find(|number| !records.contains_key(number)) {
             journal.corrupt(&format!("record {missing} is missing"));
@@ -71,35 +114,49 @@ impl Journal {
         let mut pairs = Pairs::new();
         for (&number, last) in &records {
             journal.bytes += last.encoded_len();
+            if last.checkpoint_start().is_some() {
+                journal.checkpoint_bytes = journal.bytes;
+            }
             let Some(first) = last.first else { continue };
             let bytes = Vec::from_iter(records.range(first..=number).map(|(_, record)| &record.part[..])).concat();
             let changes = batch::decode(&bytes).unwrap_or_else(|error| journal.corrupt(&error.to_string()));
             batch::apply(&mut pairs, changes);
-            if last.is_checkpoint {
-                journal.checkpoint_bytes = journal.bytes;
-            }
         }
         journal.delete(obsolete.into_keys());
         (journal, pairs)
     }
 
     /// Returns when an encoded batch is durable.
-    pub async fn append(&mut self, batch: Bytes) {
-        self.append_parts(batch, false).await;
+    pub async fn append(&mut self, mut batch: Bytes) {
+        let number = self.next;
+        while !batch.is_empty() {
+            let part = batch.split_to(batch.len().min(self.shared.settings.record_bytes));
+            self.append_record(Record { first: batch.is_empty().then_some(number), part, ..Record::default() }).await;
+        }
     }
 
-    /// Whether the journal has grown enough to pay for a checkpoint.
+    /// Whether the journal has grown enough to pay for a checkpoint. That stays true until one ends.
     pub fn needs_checkpoint(&self) -> bool {
         self.bytes > 2 * self.checkpoint_bytes + 8 * self.shared.settings.record_bytes
     }
 
-    /// Replaces the journal by the shard's encoded contents.
-    pub async fn checkpoint(&mut self, contents: Bytes) {
-        let obsolete = self.start..self.next;
-        (self.start, self.bytes) = (self.next, 0);
-        self.append_parts(contents, true).await;
-        self.checkpoint_bytes = self.bytes;
-        self.delete(obsolete);
+    /// Writes the next slice of a checkpoint: about `bytes`, or one record if that is more. `pairs` must be the result
+    /// of all batches so far.
+    pub async fn advance_checkpoint(&mut self, pairs: &RefCell<Pairs>, bytes: usize) {
+        let mut checkpoint = self.checkpoint.take().unwrap_or_else(|| Checkpoint {
+            start: self.next,
+            obsolete_bytes: self.bytes,
+            keys: pairs.borrow().keys().cloned().collect(),
+        });
+        let slice = checkpoint.next_slice(&pairs.borrow(), bytes.max(self.shared.settings.record_bytes));
+        if !slice.is_empty() {
+            self.checkpoint = Some(checkpoint);
+            return self.append(batch::encode(slice)).await;
+        }
+        self.append_record(Record { start: Some(checkpoint.start), ..Record::default() }).await;
+        self.delete(self.start..checkpoint.start);
+        self.bytes -= checkpoint.obsolete_bytes;
+        (self.start, self.checkpoint_bytes) = (checkpoint.start, self.bytes);
     }
 
     /// Reads all records, and adds an empty one. That takes the number for which an earlier gateway may have a request
@@ -121,20 +178,12 @@ impl Journal {
         }
     }
 
-    async fn append_parts(&mut self, mut rest: Bytes, is_checkpoint: bool) {
-        let number = self.next;
-        loop {
-            let part = rest.split_to(rest.len().min(self.shared.settings.record_bytes));
-            let first = rest.is_empty().then_some(number);
-            let stored = self.write(Record { first, is_checkpoint, part, ..Record::default() }).await;
-            if stored.writer != self.writer {
-                self.corrupt(&format!("record {} exists, although an earlier scan did not find it", stored.number));
-            }
-            self.bytes += stored.encoded_len();
-            if rest.is_empty() {
-                return;
-            }
+    async fn append_record(&mut self, record: Record) {
+        let stored = self.write(record).await;
+        if stored.writer != self.writer {
+            self.corrupt(&format!("record {} exists, although an earlier scan did not find it", stored.number));
         }
+        self.bytes += stored.encoded_len();
     }
 
     /// Writes a record under the next number, unless that is taken. Returns the record that has the number.
