@@ -81,7 +81,7 @@ impl Cluster {
         Ok(Self { directory, manifest })
     }
 
-    /// Starts the processes that are not running, and waits until the cluster serves reads.
+    /// Starts the processes that are not running, and waits until the cluster serves reads and all respond.
     pub async fn start_all(&self) -> Result<()> {
         let members = self.directory.members();
         let nodes = self.start(&members[1..]).await;
@@ -102,7 +102,36 @@ impl Cluster {
                  test-design-stack`, or replace a layer with GIVEN=raft, GIVEN=store or GIVEN=txn",
                 self.directory.0.display()
             )
-        })
+        })?;
+        self.unless_a_process_fails(self.check_responses()).await?
+    }
+
+    /// Waits until each process has completed a step. One that loops is ended by its watchdog meanwhile.
+    pub async fn check_responses(&self) -> Result<()> {
+        let check = async |member| {
+            timeout(WAIT_LIMIT, self.await_step(member)).await.map_err(|_| {
+                anyhow!(
+                    "{member} runs, but has completed no step in {WAIT_LIMIT:?}: it is paused or deadlocked, or waits \
+                     for its disk or a CPU. Its log is {}",
+                    self.directory.file(member, "log").display()
+                )
+            })?
+        };
+        join_all(self.directory.members().into_iter().map(check)).await.into_iter().collect()
+    }
+
+    async fn await_step(&self, member: Member) -> Result<()> {
+        let mut first = None;
+        while self.pid(member)?.is_some() {
+            // The gateway responds between its steps, but a node on another thread.
+            if let Ok(counters) = inbox::counters(&self.manifest, member).await
+                && (member == Member::GATEWAY || *first.get_or_insert(counters.step_micros) != counters.step_micros)
+            {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        bail!(self.explain_exit(member))
     }
 
     /// Starts those of the members that are not running, and waits until they have recovered their engines.
@@ -128,7 +157,7 @@ impl Cluster {
         let deadline = Instant::now() + WAIT_LIMIT;
         while inbox::counters(&self.manifest, member).await.is_err() {
             if reaper.is_finished() {
-                bail!(self.failure(member).unwrap_or_else(|| self.unexplained_exit(member)));
+                bail!(self.explain_exit(member));
             }
             ensure!(
                 Instant::now() < deadline,
@@ -144,21 +173,26 @@ impl Cluster {
         pid(&self.directory, member)
     }
 
-    pub fn unexplained_exit(&self, member: Member) -> String {
-        format!("{member} has exited; see {}", self.directory.file(member, "log").display())
+    fn explain_exit(&self, member: Member) -> String {
+        let log = self.directory.file(member, "log");
+        self.failure(member).unwrap_or_else(|| format!("{member} has exited; see {}", log.display()))
     }
 
-    /// The panics and fatal errors of members since their last start.
+    /// The panics, loops and fatal errors that have ended members since their last start.
     pub fn failures(&self) -> BTreeMap<Member, String> {
         Member::all().filter_map(|member| Some((member, self.failure(member)?))).collect()
     }
 
     fn failure(&self, member: Member) -> Option<String> {
+        // A process that still runs may add to its reason.
+        if self.pid(member).is_ok_and(|pid| pid.is_some()) {
+            return None;
+        }
         let reason = fs::read_to_string(self.directory.file(member, "failure")).ok().filter(|text| !text.is_empty())?;
         Some(format!("{member} failed: {reason}\nIts log is {}", self.directory.file(member, "log").display()))
     }
 
-    /// Runs `work`, but returns a member's panic or fatal error as soon as there is one.
+    /// Runs `work`, but returns a member's failure as soon as there is one.
     pub async fn unless_a_process_fails<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {

@@ -5,6 +5,7 @@
 //! | Modules | Responsibility |
 //! |---|---|
 //! | `node`, `gateway`, `process` | The two kinds of process, and what they share |
+//! | `failure`, `watchdog`, `log` | Reports of panics, loops and stack overflows, and the bound on a log |
 //! | `net`, `tikv` | gRPC between the processes, and for TiKV's clients |
 //! | `cluster`, `directory`, `member`, `scratch` | Starting and stopping the processes, and their files |
 //! | `shell`, `chaos_test`, `bench`, `client` | The commands that use a cluster |
@@ -14,7 +15,9 @@ mod chaos_test;
 mod client;
 mod cluster;
 mod directory;
+mod failure;
 mod gateway;
+mod log;
 mod member;
 mod net;
 mod node;
@@ -22,6 +25,7 @@ mod process;
 mod scratch;
 mod shell;
 mod tikv;
+mod watchdog;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

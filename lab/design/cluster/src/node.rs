@@ -18,24 +18,27 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::directory::{Directory, Manifest};
+use crate::failure::Reporter;
 use crate::member::Member;
 use crate::net::grpc::Methods;
 use crate::net::inbox;
 use crate::net::link::Links;
 use crate::net::wire::{Counters, Frame, Payload, Report, Response};
 use crate::process::{open_engine, random, unix_time};
+use crate::watchdog::{START_LIMIT, STEP_LIMIT, Watchdog};
 
 const TICK: Duration = Duration::from_millis(50);
 const LOG_FILE: &str = "log.redb";
 const DATA_FILE: &str = "data.redb";
 
-pub async fn run(directory: Directory, manifest: Manifest, member: Member, listener: TcpListener) -> Result<()> {
+pub async fn run(reporter: Reporter, manifest: Manifest, listener: TcpListener) -> Result<()> {
+    let Reporter { directory, member, .. } = reporter.clone();
     let (mut methods, counters) = (Methods::default(), Arc::<Mutex<Counters>>::default());
     let frames = inbox::register(&mut methods, manifest.id, counters.clone());
     // Raft tolerates lost messages, and the gateway lost responses.
     let links = Links::start(&manifest, member, Arc::new(()));
     let store_thread = tokio::task::spawn_blocking(move || {
-        let node = Rc::new(Node { member, manifest, links, counters });
+        let node = Rc::new(Node { member, manifest, links, counters, watchdog: Watchdog::start(reporter)? });
         let store = node.open_store(&directory)?;
         let server = tokio::spawn(methods.serve(listener));
         node.drive(store, frames);
@@ -48,6 +51,7 @@ struct Node {
     member: Member,
     manifest: Manifest,
     links: Links,
+    watchdog: Watchdog,
     counters: Arc<Mutex<Counters>>,
 }
 
@@ -58,12 +62,13 @@ impl Node {
             FileEngine::create(&new.join(LOG_FILE))?;
             FileEngine::create(&new.join(DATA_FILE))?;
             let context = self.context(new)?;
-            layers.bootstrap(&context);
+            self.watchdog.watch(STEP_LIMIT, || layers.bootstrap(&context));
             context.log.sync();
             context.data.sync();
             Ok(())
         })?;
-        Ok(layers.open(self.context(&engines)?))
+        let context = self.context(&engines)?;
+        Ok(self.watchdog.watch(START_LIMIT, || layers.open(context)))
     }
 
     fn context(self: &Rc<Self>, engines: &Path) -> Result<Context> {
@@ -98,8 +103,9 @@ impl Node {
                 inputs.push(Input::Tick);
                 self.links.send(Member::GATEWAY, Payload::Heartbeat(()));
             }
-            store.step(inputs);
-            self.counters.lock().unwrap().step_micros += started.elapsed().as_micros() as u64;
+            self.watchdog.watch(STEP_LIMIT, || store.step(inputs));
+            // Every step adds to this, which shows the commands that the node responds.
+            self.counters.lock().unwrap().step_micros += started.elapsed().as_micros().max(1) as u64;
         }
     }
 }

@@ -3,21 +3,19 @@
 //! Invariant: a process holds its lock file for as long as it lives. The kernel names the holder, so there is no pid
 //! file that could be stale. A process has no orderly shutdown: every start is a crash recovery.
 
-use std::backtrace::Backtrace;
-use std::fs::{self, File};
+use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
-use std::panic::PanicHookInfo;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
-use design_stack::CORRUPT_JOURNAL;
 use file_engine::FileEngine;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::directory::Directory;
+use crate::failure::Reporter;
 use crate::member::Member;
 use crate::{gateway, node};
 
@@ -33,11 +31,9 @@ pub async fn run(directory: Directory, member: Member) -> Result<()> {
         }
         std::process::exit(1);
     });
-    let (for_hook, given) = (directory.clone(), manifest.given.clone());
-    std::panic::set_hook(Box::new(move |panic| {
-        eprintln!("{}", Backtrace::force_capture());
-        fail(&for_hook, member, &describe_panic(panic, member, &given));
-    }));
+    let reporter = Reporter { directory, member, layers: manifest.layers()? };
+    let for_hook = reporter.clone();
+    std::panic::set_hook(Box::new(move |panic| for_hook.exit_on_panic(panic)));
 
     let serve = async {
         let address = manifest.address(member);
@@ -45,39 +41,11 @@ pub async fn run(directory: Directory, member: Member) -> Result<()> {
         listener.set_nonblocking(true)?;
         eprintln!("{member} starts on {address}, as process {}", std::process::id());
         match member {
-            Member::GATEWAY => gateway::run(&directory, manifest, listener.try_into()?).await,
-            _ => node::run(directory.clone(), manifest, member, listener.try_into()?).await,
+            Member::GATEWAY => gateway::run(reporter.clone(), manifest, listener.try_into()?).await,
+            _ => node::run(reporter.clone(), manifest, listener.try_into()?).await,
         }
     };
-    serve.await.map_err(|error| fail(&directory, member, &format!("{error:#}")))
-}
-
-/// Ends the process, and leaves the reason where the commands look for it.
-fn fail(directory: &Directory, member: Member, reason: &str) -> ! {
-    eprintln!("{reason}");
-    if let Err(error) = fs::write(directory.file(member, "failure"), reason) {
-        eprintln!("cannot record the failure: {error}");
-    }
-    std::process::exit(1)
-}
-
-fn describe_panic(panic: &PanicHookInfo, member: Member, given: &str) -> String {
-    let file = panic.location().map_or("", |location| location.file());
-    // The gateway also panics when it finds that the stores have misbehaved.
-    let blames_store = panic.to_string().contains(CORRUPT_JOURNAL);
-    let mut suspects = if member == Member::GATEWAY && !blames_store { vec!["txn"] } else { vec!["raft", "store"] };
-    suspects.retain(|layer| !given.contains(layer));
-    if let Some(layer) = suspects.iter().find(|layer| file.contains(&format!("{layer}/solution/"))) {
-        suspects = vec![layer];
-    }
-    // The store on the student's Raft is compiled from another crate's directory.
-    let panic = panic.to_string().replace("stack/store/../../", "");
-    // No other layer would cure a disk error.
-    if suspects.is_empty() || file.contains("cluster/engine/") {
-        return panic;
-    }
-    let layers = format!("{given},{}", suspects.join(","));
-    format!("{panic}\nFix it, or use the given code instead with GIVEN={}", layers.trim_start_matches(','))
+    serve.await.map_err(|error| reporter.exit(&format!("{error:#}")))
 }
 
 pub fn listen(address: SocketAddr) -> Result<TcpListener> {

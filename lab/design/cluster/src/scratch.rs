@@ -36,7 +36,12 @@ pub async fn with_cluster(out: &Path, given: &str, work: impl AsyncFnOnce(&Clust
     println!("Starting a new cluster in {}: {}.", cluster.directory.0.display(), cluster.manifest.layers()?);
     let run = async {
         cluster.start_all().await?;
-        cluster.unless_a_process_fails(work(cluster)).await?
+        let result = cluster.unless_a_process_fails(work(cluster)).await?;
+        if result.is_err() {
+            // The cause may be a loop that its watchdog has yet to report.
+            let _ = cluster.unless_a_process_fails(cluster.check_responses()).await?;
+        }
+        result
     };
     tokio::select! {
         result = run => return result,

@@ -1,7 +1,8 @@
 //! `make my-chaos`: the workloads and checkers of the `chaos` crate, against a new cluster under faults.
 //!
-//! A process that panics or exits by itself ends the run at once, with an error.
+//! A process that fails, exits or stops responding ends the run with an error, and so does a missing failover.
 
+mod failover;
 mod faults;
 mod workloads;
 
@@ -55,6 +56,8 @@ pub async fn run(options: Options) -> Result<()> {
             |text: &str| fs::write(&page, text).with_context(|| format!("cannot write {}", page.display()));
         write_page("The last run has not finished. See its output in the terminal.")?;
 
+        println!("Killing the leader until another node takes over.");
+        let failover = failover::check(cluster).await?;
         if has_regions {
             // With two regions from the start, a new node gets a replica.
             Client::new(&cluster.manifest).session().await?.split("r4".into()).await?;
@@ -67,6 +70,9 @@ pub async fn run(options: Options) -> Result<()> {
         let omitted = inject_faults(cluster, &mut load, &kinds, options.minutes).await?;
         println!("Waiting until every workload succeeds again.");
         let mut report = load.finish().await;
+        report.check("failover", Ok(failover));
+        let responses = cluster.check_responses().await.map_err(|error| error.to_string());
+        report.check("processes", responses.map(|()| "every node and the gateway responded at the end".to_owned()));
         impossible.iter().for_each(|fault| report.not_run(&fault.name(), ONE_REGION));
         omitted.iter().for_each(|fault| report.not_run(&fault.name(), "the run ended before this fault"));
 
@@ -88,21 +94,13 @@ async fn inject_faults(cluster: &Cluster, load: &mut Load, kinds: &[Fault], minu
         }
         let fault: Fault = round.remove(0);
         tokio::time::sleep(RECOVERY).await;
-        ensure_all_run(cluster)?;
+        // A kill would otherwise hide a loop.
+        cluster.check_responses().await?;
         let start = load.now();
         let detail = fault.inject(cluster, &mut rng.fork("fault")).await?;
         println!("{:4} s  {:14}{detail}", start.as_secs(), fault.name());
         load.record_fault(&fault.name(), detail, start..load.now());
         omitted.retain(|kind| *kind != fault);
     }
-    ensure_all_run(cluster)?;
     Ok(omitted)
-}
-
-/// Finds a process that has died without a panic, such as by a stack overflow.
-fn ensure_all_run(cluster: &Cluster) -> Result<()> {
-    for member in cluster.directory.members() {
-        ensure!(cluster.pid(member)?.is_some(), cluster.unexplained_exit(member));
-    }
-    Ok(())
 }

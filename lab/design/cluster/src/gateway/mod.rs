@@ -23,7 +23,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::api::Error;
 use self::in_flight::InFlight;
-use crate::directory::{Directory, Manifest};
+use crate::directory::Manifest;
+use crate::failure::Reporter;
 use crate::member::Member;
 use crate::net::grpc::Methods;
 use crate::net::inbox;
@@ -31,6 +32,7 @@ use crate::net::link::Links;
 use crate::net::wire::{Frame, Payload, Report, Response};
 use crate::process::{open_engine, random, unix_time};
 use crate::tikv;
+use crate::watchdog::{STEP_LIMIT, Watchdog};
 
 /// How long a client's call waits for the stores.
 pub const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -71,7 +73,8 @@ impl Handle {
     }
 }
 
-pub async fn run(directory: &Directory, manifest: Manifest, listener: TcpListener) -> Result<()> {
+pub async fn run(reporter: Reporter, manifest: Manifest, listener: TcpListener) -> Result<()> {
+    let (directory, watchdog) = (reporter.directory.clone(), Watchdog::start(reporter)?);
     let files = directory.engines(Member::GATEWAY, |new| Ok(FileEngine::create(&new.join(COUNTERS_FILE))?))?;
     let disk = Rc::new(open_engine(&files.join(COUNTERS_FILE))?);
     let (started, age_at_start) = (Instant::now(), unix_time().saturating_sub(Duration::from_micros(manifest.id)));
@@ -104,8 +107,9 @@ pub async fn run(directory: &Directory, manifest: Manifest, listener: TcpListene
         new_jobs.into_iter().for_each(|job| gateway.spawn(job(state.clone())));
         events.extend(new_frames.into_iter().flat_map(events_of));
         events.iter().for_each(|event| in_flight.received(event));
+        let step = async { watchdog.watch(STEP_LIMIT, || gateway.step(now(), events)) };
         // tokio's budget for one poll would otherwise suspend the gateway's tasks, which another executor runs.
-        for (store, input) in tokio::task::unconstrained(async { gateway.step(now(), events) }).await {
+        for (store, input) in tokio::task::unconstrained(step).await {
             in_flight.sent(Member(store), &input);
             links.send(Member(store), input.into());
         }

@@ -18,6 +18,7 @@ use store_interface::{Command, Reply};
 
 use crate::client::{Client, Session};
 use crate::cluster::{self, Cluster};
+use crate::gateway::{CALL_LIMIT, api};
 use crate::member::Member;
 
 const DEFAULT_SCAN_LIMIT: usize = 100;
@@ -159,7 +160,7 @@ impl Shell {
     }
 }
 
-/// Prints each panic or fatal error of a process once.
+/// Prints each failure of a process once.
 struct FailureReporter {
     cluster: Cluster,
     shown: BTreeMap<Member, String>,
@@ -171,6 +172,10 @@ impl FailureReporter {
         let mut command = std::pin::pin!(command);
         loop {
             if let Ok(result) = tokio::time::timeout(FAILURE_POLL, &mut command).await {
+                if let Err(Some(api::Error::Undetermined(_))) = result.as_ref().map_err(|error| error.downcast_ref()) {
+                    // If the write has sent its leader into a loop, the watchdog needs a few seconds to report that.
+                    let _ = tokio::time::timeout(CALL_LIMIT, self.cluster.check_responses()).await;
+                }
                 self.show_new(result.as_ref().err());
                 return result;
             }

@@ -49,6 +49,7 @@ pub async fn render(cluster: &Cluster) -> Result<String> {
     let status = status.await.ok().and_then(Result::ok);
     let (members, failures) = (cluster.directory.members(), cluster.failures());
     let (mut text, mut running) = (format!("{:10}{:10}{:17}PID\n", "PROCESS", "STATE", "ADDRESS"), Vec::new());
+    let mut legend = "";
     for &member in &members {
         let is_silent = match &status {
             Some(status) => member != Member::GATEWAY && !status.live_stores.contains(&member.0),
@@ -56,7 +57,10 @@ pub async fn render(cluster: &Cluster) -> Result<String> {
         };
         let pid = cluster.pid(member)?;
         let state = match pid {
-            Some(_) if is_silent => cell("silent", Colour::Yellow),
+            Some(_) if is_silent => {
+                legend = "A silent process runs, but does not respond. If it loops, it fails within seconds.\n";
+                cell("silent", Colour::Yellow)
+            }
             Some(_) => cell("up", Colour::Green),
             None if failures.contains_key(&member) => cell("failed", Colour::Red),
             None => cell("down", Colour::Red),
@@ -65,6 +69,7 @@ pub async fn render(cluster: &Cluster) -> Result<String> {
         let pid = pid.map_or("-".to_owned(), |pid| pid.as_raw_nonzero().to_string());
         writeln!(text, "{member:10}{state}{:17}{pid}", cluster.manifest.address(member))?;
     }
+    text += legend;
 
     let Some(status) = status else { return Ok(text + "\nOnly the gateway knows the regions.\n") };
     let nodes = &members[1..];

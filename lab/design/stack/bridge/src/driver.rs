@@ -8,6 +8,7 @@
 //! Invariant: no message, commit or read index leaves that depends on a conf change which the store has not accepted.
 
 use std::mem;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use eraftpb::{Entry, Message, MessageType, Snapshot, SnapshotMetadata};
 use raft_core::{ReadState, Result, Role, Storage};
@@ -24,6 +25,21 @@ const READ_TICKS: u64 = 2 * ELECTION_TICKS;
 
 /// A leader keeps up to this many entries beyond the store's log GC, for followers that are catching up.
 const CATCH_UP_ENTRIES: u64 = 4096;
+
+static CROSSINGS: AtomicU64 = AtomicU64::new(0);
+
+/// How often this process has entered or left a node. With one store it is odd during a call, from which the watchdog of
+/// `make my-cluster` learns which layer loops.
+pub fn crossings() -> u64 {
+    CROSSINGS.load(Ordering::Relaxed)
+}
+
+fn in_node<T>(call: impl FnOnce() -> T) -> T {
+    CROSSINGS.fetch_add(1, Ordering::Relaxed);
+    let result = call();
+    CROSSINGS.fetch_add(1, Ordering::Relaxed);
+    result
+}
 
 /// A node that has applied a conf change, and waits for the store's decision.
 pub struct Hold {
@@ -47,7 +63,7 @@ impl<S: Storage> Raft<S> {
         let entries = self.log.all_entries().iter().map(entries::to_node).collect::<Result<_>>()?;
         self.host.restore(snapshot.clone());
         let stored = Stored { hard_state: self.hard_state, snapshot, entries };
-        self.node = Some(my_raft::start(self.id(), stored, &mut self.host));
+        self.node = Some(in_node(|| my_raft::start(self.id(), stored, &mut self.host)));
         self.take_output();
         Ok(())
     }
@@ -55,7 +71,7 @@ impl<S: Storage> Raft<S> {
     /// Calls the node, unless it is held.
     pub(crate) fn call<T>(&mut self, call: impl FnOnce(&mut dyn Node, &mut dyn Host) -> T) -> Option<T> {
         let node = self.node.as_mut().filter(|_| self.hold.is_none())?;
-        let result = call(&mut **node, &mut self.host);
+        let result = in_node(|| call(&mut **node, &mut self.host));
         self.take_output();
         Some(result)
     }

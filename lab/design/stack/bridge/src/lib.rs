@@ -22,6 +22,7 @@ mod raft;
 mod raw_node;
 mod readies;
 
+pub use driver::crossings;
 pub use raft::Raft;
 pub use raft_core::*;
 pub use raw_node::RawNode;
