@@ -32,7 +32,8 @@ impl Reporter {
     pub fn exit(&self, reason: &str) -> ! {
         print(reason);
         self.record(reason);
-        std::process::exit(1)
+        // SAFETY: `_exit` has no preconditions. `process::exit` would wait for a lock that an overflowed thread holds.
+        unsafe { libc::_exit(1) }
     }
 
     pub fn exit_on_panic(&self, panic: &PanicHookInfo) -> ! {

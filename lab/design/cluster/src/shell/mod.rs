@@ -7,7 +7,7 @@ pub mod view;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -169,11 +169,14 @@ struct FailureReporter {
 impl FailureReporter {
     /// A panic appears at once, and not only when the command that caused it times out.
     async fn during(&mut self, command: impl Future<Output = Result<()>>) -> Result<()> {
-        let mut command = std::pin::pin!(command);
+        let (mut command, started) = (std::pin::pin!(command), Instant::now());
         loop {
             if let Ok(result) = tokio::time::timeout(FAILURE_POLL, &mut command).await {
-                if let Err(Some(api::Error::Undetermined(_))) = result.as_ref().map_err(|error| error.downcast_ref()) {
-                    // If the write has sent its leader into a loop, the watchdog needs a few seconds to report that.
+                if let Err(error) = &result
+                    && (matches!(error.downcast_ref(), Some(api::Error::Undetermined(_)))
+                        || started.elapsed() > CALL_LIMIT)
+                {
+                    // If the command has sent a process into a loop, the watchdog may need more time to report that.
                     let _ = tokio::time::timeout(CALL_LIMIT, self.cluster.check_responses()).await;
                 }
                 self.show_new(result.as_ref().err());

@@ -8,7 +8,7 @@ mod tests;
 mod thread;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -70,7 +70,10 @@ impl Watchdog {
     pub fn start(reporter: Reporter) -> Result<Self> {
         let (thread, call) = (Watched::current()?, Arc::default());
         let watchdog = Self(Arc::clone(&call));
-        std::thread::spawn(move || Self(call).run(&thread, &reporter));
+        let (started, has_started) = mpsc::channel();
+        std::thread::spawn(move || started.send(()).map(|()| Self(call).run(&thread, &reporter)));
+        // After a stack overflow, Rust's runtime starts no thread.
+        has_started.recv()?;
         Ok(watchdog)
     }
 

@@ -47,6 +47,7 @@ fn failure_of(call: fn()) -> Option<String> {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]).env(DIRECTORY, root.path());
     let status = command.stderr(log).output().unwrap().status;
+    assert!(status.code().is_some(), "the process did not exit by itself: {status}");
     assert!(fs::read_dir(&root).unwrap().all(|file| file.unwrap().metadata().unwrap().len() < 5 << 20));
     (!status.success()).then(|| fs::read_to_string(root.path().join("node-1.failure")).unwrap())
 }
