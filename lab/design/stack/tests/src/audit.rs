@@ -6,12 +6,15 @@ use bytes::Bytes;
 use design_harness::sim_kit::faults::Fault;
 use design_harness::sim_kit::history::Operation;
 use design_harness::sim_kit::snapshot_isolation::{self, Fate};
+use design_harness::sim_kit::verdict::FailureKind;
 use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, check_linearizable};
 use design_stack::{Layer, RegionStatus, describe_boundary};
-use txn_interface::KeyRange;
+use store_interface::{Command, Reply};
+use txn_interface::{KeyRange, join_all};
 
 use crate::clients::{Client, KEYS, WITNESS};
 use crate::cluster::Cluster;
+use crate::size::Size;
 
 /// How long anything may take without faults.
 pub const PROGRESS_LIMIT: u64 = 60 * SECOND;
@@ -31,12 +34,18 @@ impl Cluster<'_> {
         self.world().inject(&Fault::CrashAll { down: MILLISECOND });
         self.crash_gateway()?;
         self.require(async |client| {
-            client.insist(Operation::Scan { start: Bytes::new(), end: Bytes::new(), limit: 100 }).await;
+            let mut start = Bytes::new();
+            if client.size == Size::Many {
+                start = KEYS[0].into();
+                check_preloaded(client).await;
+            }
+            client.insist(Operation::Scan { start, end: Bytes::new(), limit: 100 }).await;
             client.scan(&mut client.begin().await, KeyRange::default()).await;
         })?;
         // The trace viewer opens at the last event.
         let what = "checks the histories; the operations that the report names are earlier in the clients' lanes";
         self.world().begin("note", FIRST_CLIENT, 0, vec![("what", what.into())]);
+        self.settle_undetermined();
         self.check_histories()
     }
 
@@ -44,6 +53,20 @@ impl Cluster<'_> {
     pub fn require(&mut self, task: impl AsyncFnOnce(&mut Client) + 'static) -> Checked {
         self.clients.start(&self.gateway, 0, self.rng.fork("client 0"), task);
         self.await_clients()
+    }
+
+    /// Like [`Self::require`], while one store is down.
+    pub fn require_failover(&mut self, task: impl AsyncFnOnce(&mut Client) + 'static) -> Checked {
+        match self.require(task) {
+            Err(stall) if stall.id == "K-PROGRESS" => {
+                // The missing store is the cause only if its return ends the stall.
+                self.world().heal();
+                self.await_clients()?;
+                let details = format!("{}\nthe clients continued only when the crashed store was back", stall.details);
+                Err(self.worst(Broken { details, ..stall }.rule("stack-5").at_node(0)))
+            }
+            result => result,
+        }
     }
 
     pub fn await_clients(&mut self) -> Checked {
@@ -73,13 +96,24 @@ impl Cluster<'_> {
             let leader = leader.map_or("no leader reports".to_owned(), |store| format!("store {store} leads"));
             format!("\nregion {} [{start}, {end}) on stores {stores:?}: {leader}, term {term}", region.id)
         });
-        Broken::stuck(id, what.to_owned() + &String::from_iter(regions))
+        // A move waits for its new peer. In any other stall, no store is more suspect than another.
+        let moving = self.regions().into_iter().find(|it| it.region.peers.len() > 3);
+        let store =
+            moving.and_then(|it| it.region.peers.into_iter().max_by_key(|peer| peer.id)).map_or(0, |it| it.store);
+        self.worst(Broken::stuck(id, what.to_owned() + &String::from_iter(regions)).at_node(store))
     }
 
-    fn check_histories(&self) -> Checked {
-        let record = &mut *self.clients.record.borrow_mut();
-        check_linearizable(&record.raw)?;
-        let history = &mut record.transactions;
+    /// The failure that ends the run, unless it would hide a breach of safety in the histories so far.
+    pub fn worst(&self, ending: Broken) -> Broken {
+        if !matches!(ending.kind, FailureKind::Stuck | FailureKind::Resource) {
+            return ending;
+        }
+        self.check_histories().err().filter(|it| it.kind == FailureKind::Safety).map_or(ending, |it| it.at_node(0))
+    }
+
+    /// A transaction without an outcome has aborted if the last scan has not found its witness.
+    fn settle_undetermined(&self) {
+        let history = &mut self.clients.record.borrow_mut().transactions;
         let last_scan = &history.transactions().next_back().expect("the audit has run a transaction").reads;
         let missing = last_scan.iter().filter(|read| read.key.starts_with(WITNESS.as_bytes()) && read.value.is_none());
         let missing = BTreeSet::from_iter(missing.map(|read| &read.key));
@@ -88,11 +122,16 @@ impl Cluster<'_> {
         for start_ts in Vec::from_iter(aborted.map(|txn| txn.start_ts)) {
             history.tell(start_ts, Fate::RolledBack);
         }
+    }
+
+    fn check_histories(&self) -> Checked {
+        let record = self.clients.record.borrow();
+        check_linearizable(&record.raw)?;
         // The last scan has read every witness, which makes its line of the drawing very long.
-        snapshot_isolation::check(history).map_err(|violation| {
+        snapshot_isolation::check(&record.transactions).map_err(|violation| {
             let lines = violation.to_string().replace(".0", "");
             let lines = Vec::from_iter(lines.lines().map(|line| String::from_iter(line.chars().take(200))));
-            Broken::safety(violation.rule, lines.join("\n"))
+            Broken::safety(violation.rule, lines.join("\n")).rule("stack-1")
         })
     }
 }
@@ -118,6 +157,32 @@ impl Client {
     }
 }
 
+/// Writes raw pairs concurrently, outside the history.
+pub async fn preload(client: &Client, pairs: Vec<(Bytes, Bytes)>) {
+    client.note(format!("writes {} raw keys at once", pairs.len()));
+    let put = async |(key, value): &(Bytes, Bytes)| {
+        while client.database.raw(Command::Put { key: key.clone(), value: value.clone() }).await.is_err() {}
+    };
+    join_all(pairs.iter().map(put)).await;
+}
+
+async fn check_preloaded(client: &mut Client) {
+    let written = client.size.preloaded();
+    client.note(format!("scans the {} raw keys that it wrote first", written.len()));
+    let scan = Command::Scan { start: Bytes::new(), end: KEYS[0].into(), limit: usize::MAX };
+    let found = loop {
+        match client.database.raw(scan.clone()).await {
+            Ok(Reply::Pairs(found)) => break found,
+            _ => client.pause(100).await,
+        }
+    };
+    if let Some(at) = (0..=written.len()).find(|&at| found.get(at) != written.get(at)) {
+        let (count, found, written) = (written.len(), found.get(at), written.get(at));
+        let details = format!("a scan of {count} raw keys has {found:?} at position {at}, instead of {written:?}");
+        client.fail(Broken::safety("LINEARIZABLE", details));
+    }
+}
+
 /// Reads every key before it overwrites any, so that it hides no lost write.
 async fn every_request(client: &mut Client) {
     let (keys, mut txn) = (KEYS.map(Bytes::from), client.begin().await);
@@ -132,7 +197,7 @@ async fn every_request(client: &mut Client) {
     client.insist(Operation::CompareAndSwap { key: third, expected: None, value: "audit-2".into() }).await;
 }
 
-async fn every_change(client: &mut Client) {
+pub async fn every_change(client: &mut Client) {
     while client.split("m".into()).await.is_err() || client.move_region(None).await.is_err() {
         client.pause(200).await;
     }

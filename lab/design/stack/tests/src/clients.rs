@@ -13,12 +13,13 @@ use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::sim_kit::history::{self, Answer, Operation};
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::sim_kit::snapshot_isolation::{self, Fate, Read, Transaction};
-use design_harness::{FIRST_CLIENT, World};
+use design_harness::{Broken, FIRST_CLIENT, World};
 use design_stack::{Database, Error, Gateway, Txn};
 use store_interface::{Command, Reply};
 use txn_interface::{KeyRange, Outcome};
 
 use crate::cluster::STORES;
+use crate::size::Size;
 
 /// For raw requests and for transactions, two in each shard.
 pub const KEYS: [&str; 6] = ["b", "e", "h", "k", "q", "t"];
@@ -33,12 +34,15 @@ pub struct Record {
     pub transactions: snapshot_isolation::History,
     /// The latest line of each client, for the report of a stuck run.
     pub latest: BTreeMap<u64, String>,
+    /// A wrong result that needs no history to tell. It ends the run.
+    pub wrong_result: Option<Broken>,
     /// Lines that the trace does not have yet, each with its client.
     untraced: Vec<(u64, String)>,
 }
 
 #[derive(Default)]
 pub struct Clients {
+    pub size: Size,
     pub record: Rc<RefCell<Record>>,
     /// A client's task holds a clone for as long as it lives.
     tasks: BTreeMap<u64, Rc<()>>,
@@ -46,7 +50,7 @@ pub struct Clients {
 
 impl Clients {
     pub fn start(&mut self, gateway: &Gateway, id: u64, rng: SeededRng, task: impl AsyncFnOnce(&mut Client) + 'static) {
-        let mut client = Client { id, rng, database: gateway.database(), record: self.record.clone() };
+        let mut client = Client { id, rng, size: self.size, database: gateway.database(), record: self.record.clone() };
         let alive = self.tasks.entry(id).or_default().clone();
         gateway.spawn(async move {
             task(&mut client).await;
@@ -68,6 +72,7 @@ impl Clients {
 pub struct Client {
     id: u64,
     pub rng: SeededRng,
+    pub size: Size,
     pub database: Database,
     record: Rc<RefCell<Record>>,
 }
@@ -85,6 +90,10 @@ impl Client {
         let mut record = self.record.borrow_mut();
         record.untraced.push((self.id, line.clone()));
         record.latest.insert(self.id, line);
+    }
+
+    pub fn fail(&self, broken: Broken) {
+        self.record.borrow_mut().wrong_result.get_or_insert(broken.at_node(FIRST_CLIENT + self.id));
     }
 
     pub async fn pause(&mut self, most_millis: u64) {
@@ -124,7 +133,8 @@ impl Client {
             Operation::CompareAndSwap { key, expected, value } => Command::CompareAndSwap { key, expected, value },
             Operation::Scan { start, end, limit } => Command::Scan { start, end, limit },
         };
-        let answer = self.database.raw(command).await.map(|reply| match (reply, operation) {
+        let reply = self.database.raw(self.size.raw().command(command)).await;
+        let answer = reply.map(|reply| match (self.size.raw().short_reply(reply), operation) {
             (Reply::Value(previous), Operation::CompareAndSwap { expected, .. }) => {
                 Answer::Swapped { succeeded: previous == expected, previous }
             }
@@ -156,8 +166,14 @@ impl Client {
             }
         }
         let value = Bytes::from(format!("v{}", txn.start_ts()));
-        let writes =
+        let mut writes: BTreeMap<_, _> =
             (0..self.rng.below(4)).map(|_| (self.key(), self.rng.chance(850).then(|| value.clone()))).collect();
+        if self.size == Size::Many && self.rng.chance(100) {
+            // With its witness, the transaction has 100 keys: in one shard, or in all three.
+            let spread = if self.rng.chance(500) { 1 } else { KEYS.len() };
+            let keys = (writes.len()..99).map(|number| format!("{}{number}", KEYS[number % spread]));
+            writes.extend(keys.map(|key| (key.into(), Some(value.clone()))));
+        }
         self.commit(txn, writes).await;
     }
 
@@ -172,17 +188,22 @@ impl Client {
 
     pub async fn get(&self, txn: &mut Txn, key: Bytes) {
         self.note(format!("transaction {} gets {}", txn.start_ts(), key.escape_ascii()));
-        let (value, ts) = (txn.get(key.clone()).await.expect(WITHIN_LIMITS), widened(txn.start_ts()));
+        let (padding, ts) = (self.size.transactional(), widened(txn.start_ts()));
+        let value = txn.get(padding.key(key.clone())).await.expect(WITHIN_LIMITS).map(|it| padding.short_value(it));
         self.record.borrow_mut().transactions.of(ts).reads.push(Read { key, value, ts });
     }
 
     /// A scan counts as a read of every key in its range that any transaction has written.
     pub async fn scan(&self, txn: &mut Txn, range: KeyRange) {
         self.note(format!("transaction {} scans from \"{}\"", txn.start_ts(), range.start.escape_ascii()));
-        let (found, ts) = (txn.scan(range.clone(), usize::MAX).await.expect(WITHIN_LIMITS), widened(txn.start_ts()));
+        let (padding, ts) = (self.size.transactional(), widened(txn.start_ts()));
+        let found = padding.short_pairs(txn.scan(range.clone(), usize::MAX).await.expect(WITHIN_LIMITS));
         let is_valid =
             found.is_sorted_by(|one, next| one.0 < next.0) && found.iter().all(|(key, _)| range.contains(key));
-        assert!(is_valid, "a transaction's scan returned keys that are not ascending, or not in its range");
+        if !is_valid {
+            let details = "a transaction's scan returned keys that are not ascending, or not in its range";
+            return self.fail(Broken::safety("X-SCAN", details).rule("stack-1"));
+        }
         let history = &mut self.record.borrow_mut().transactions;
         let written = history.transactions().flat_map(|other| other.writes.keys()).filter(|key| range.contains(key));
         let mut reads = BTreeMap::from_iter(written.map(|key| (key.clone(), None)));
@@ -195,10 +216,11 @@ impl Client {
         let (start_ts, ts, is_writer) = (txn.start_ts(), widened(txn.start_ts()), !writes.is_empty());
         writes.extend(is_writer.then(|| (format!("{WITNESS}{start_ts}").into(), Some("1".into()))));
         self.note(format!("transaction {start_ts} commits {:?}", writes.keys()));
+        let padding = self.size.transactional();
         for (key, value) in writes {
             match value.clone() {
-                Some(value) => txn.put(key.clone(), value).expect(WITHIN_LIMITS),
-                None => txn.delete(key.clone()).expect(WITHIN_LIMITS),
+                Some(value) => txn.put(padding.key(key.clone()), padding.value(value)).expect(WITHIN_LIMITS),
+                None => txn.delete(padding.key(key.clone())).expect(WITHIN_LIMITS),
             }
             let history = &mut self.record.borrow_mut().transactions;
             history.of(ts).holds.insert(key.clone(), ts);
@@ -231,7 +253,7 @@ impl Client {
 
     pub async fn split(&self, key: Bytes) -> Result<(), Error> {
         self.note(format!("splits at the raw key {}", key.escape_ascii()));
-        self.database.split(key).await
+        self.database.split(self.size.raw().key(key)).await
     }
 
     /// Moves the region with this position, or a random one, to a store that it has no peer on.

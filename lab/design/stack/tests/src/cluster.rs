@@ -3,6 +3,7 @@
 //! Invariant: a request reaches its store at most once, but possibly after the gateway that sent it has crashed.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
 use design_harness::sim_kit::clock::VirtualTime;
@@ -13,7 +14,9 @@ use store_interface::Input;
 use test_design_store::relay::{CrashableEngine, Relay};
 use test_design_store::{Event as StoreEvent, Solution};
 
+use crate::audit::preload;
 use crate::clients::Clients;
+use crate::size::Size;
 
 pub const STORES: u64 = 4;
 
@@ -35,11 +38,21 @@ pub struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    /// A cluster with sizes so small that a short run has splits, checkpoints, and batches of several records.
-    pub fn small(world: &'a mut World<StoreEvent>, layers: Layers) -> Checked<Self> {
-        let mut settings = Settings::new(layers, 0);
-        (settings.region_bytes, settings.record_bytes) = (6 << 10, 256);
-        Self::new(world, settings)
+    /// A cluster for inputs of the seed's size. Its regions and records are so small for them that a short run has
+    /// splits, checkpoints, and batches of several records.
+    pub fn sized(world: &'a mut World<StoreEvent>, layers: Layers) -> Checked<Self> {
+        let (mut settings, size) = (Settings::new(layers, 0), Size::of_seed(world.seed()));
+        (settings.region_bytes, settings.record_bytes) = match size {
+            Size::Small => (6 << 10, 256),
+            Size::Long => (384 << 10, 8 << 10),
+            Size::Many => (64 << 10, 2 << 10),
+        };
+        let mut cluster = Self::new(world, settings)?;
+        cluster.clients.size = size;
+        for pairs in size.preloaded().chunks(50).map(<[_]>::to_vec) {
+            cluster.require(async |client| preload(client, pairs).await)?;
+        }
+        Ok(cluster)
     }
 
     pub fn new(world: &'a mut World<StoreEvent>, mut settings: Settings) -> Checked<Self> {
@@ -69,6 +82,7 @@ impl<'a> Cluster<'a> {
         let deadline = self.world().now() + limit;
         loop {
             self.step_gateway();
+            self.clients.record.borrow_mut().wrong_result.take().map_or(Ok(()), Err)?;
             let (now, is_done) = (self.world().now(), is_done(self));
             if is_done || now >= deadline {
                 return Ok(is_done);
@@ -76,7 +90,7 @@ impl<'a> Cluster<'a> {
             // Time passes even for a task that never sleeps longer than zero.
             let wakeup = VirtualTime::from_micros(self.gateway.next_wakeup().as_micros() as u64).max(now + 50);
             let arrival = self.in_flight.keys().next().copied().unwrap_or(deadline);
-            self.stores.run_until_output(deadline.min(wakeup).min(arrival))?;
+            self.stores.run_until_output(deadline.min(wakeup).min(arrival)).map_err(|broken| self.worst(broken))?;
             for (store, input) in self.in_flight.remove(&self.stores.world().now()).unwrap_or_default() {
                 self.stores.input(store, input)?;
             }
@@ -117,7 +131,12 @@ impl<'a> Cluster<'a> {
         events.extend(
             output.responses.into_iter().map(|(request_id, response)| Event::Response { request_id, response }),
         );
-        for input in self.gateway.step(age, events) {
+        let inputs = catch_unwind(AssertUnwindSafe(|| self.gateway.step(age, events))).unwrap_or_else(|panic| {
+            // The report would otherwise show the inputs of the store that has had the last step.
+            self.world().begin("note", 0, 0, vec![("what", "the gateway panics".into())]);
+            resume_unwind(panic)
+        });
+        for input in inputs {
             self.sent += 1;
             if let Some(stragglers) = self.stragglers.remove(&self.sent) {
                 self.in_flight.entry(now + 1).or_default().extend(stragglers);

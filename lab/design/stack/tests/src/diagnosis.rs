@@ -15,16 +15,22 @@ const FAILURES: usize = 5;
 const SEEDS: u64 = 25;
 
 pub fn perform(scenario: Scenario, world: &mut World<Event>, layers: Layers) -> Checked {
-    capture(|| scenario(world, layers)).unwrap_or_else(|message| match message.starts_with(CORRUPT_JOURNAL) {
-        true => Err(Broken::safety("K-JOURNAL", message)),
-        false => Err(Broken::contract("PANIC", message)),
+    capture(|| scenario(world, layers)).unwrap_or_else(|message| {
+        Err(if message.starts_with(CORRUPT_JOURNAL) {
+            Broken::safety("K-JOURNAL", message).rule("stack-3")
+        } else {
+            Broken::contract("PANIC", message)
+        })
     })
+}
+
+pub fn fails(scenario: Scenario, layers: Layers, seed: u64) -> bool {
+    perform(scenario, &mut World::new(seed, 0, None), layers).is_err()
 }
 
 /// Says which swap cures a scenario that fails with `seed`.
 pub fn diagnose(scenario: Scenario, layers: Layers, seed: u64) -> String {
-    let fails =
-        |layers, offset| perform(scenario, &mut World::new(seed.wrapping_add(offset), 0, None), layers).is_err();
+    let fails = |layers, offset| fails(scenario, layers, seed.wrapping_add(offset));
     let failed = Vec::from_iter((0..SEEDS).filter(|&offset| offset == 0 || fails(layers, offset)).take(FAILURES));
     let tried = 0..failed.get(FAILURES - 1).map_or(SEEDS, |last| last + 1);
     let evidence = format!("{layers}: {} of {} seeds fail", failed.len(), tried.end);

@@ -91,14 +91,14 @@ impl Cluster<'_> {
 
 /// Clients, splits and moves, while stores and the gateway crash and the network fails.
 pub fn faults(world: &mut World<Event>, layers: Layers) -> Checked {
-    let mut cluster = Cluster::small(world, layers)?;
+    let mut cluster = Cluster::sized(world, layers)?;
     cluster.load_under_faults(&[SplitsAndMoves, GatewayCrashes])?;
     cluster.audit()
 }
 
 /// [`faults`] with garbage collection.
 pub fn everything(world: &mut World<Event>, layers: Layers) -> Checked {
-    let mut cluster = Cluster::small(world, layers)?;
+    let mut cluster = Cluster::sized(world, layers)?;
     cluster.load_under_faults(&[SplitsAndMoves, GatewayCrashes, GarbageCollection])?;
     cluster.world().heal();
     cluster.require(Client::collect_garbage)?;
@@ -108,7 +108,7 @@ pub fn everything(world: &mut World<Event>, layers: Layers) -> Checked {
 /// A split races with a move of the same region, so the store declines one of them when it applies the entry. The move's
 /// removed peer must then stop campaigning.
 pub fn split_races_with_move(world: &mut World<Event>, layers: Layers) -> Checked {
-    let mut cluster = Cluster::small(world, layers)?;
+    let mut cluster = Cluster::sized(world, layers)?;
     cluster.require(async |client| client.insist_on_commit(&["b".into()], 0).await)?;
     for key in ["q", "h"] {
         let rng = cluster.rng.fork("race");
@@ -122,13 +122,13 @@ pub fn split_races_with_move(world: &mut World<Event>, layers: Layers) -> Checke
     cluster.await_stable_leaders()?;
     // If Raft has kept a voter that the store declined, the other two peers are no majority.
     cluster.kill_leader(cluster.regions().first());
-    cluster.require(async |client| client.insist(Operation::Get { key: "b".into() }).await)?;
+    cluster.require_failover(async |client| client.insist(Operation::Get { key: "b".into() }).await)?;
     cluster.audit()
 }
 
 /// The store that leads the transactions' data dies under load, and stays down until a transaction has committed.
 pub fn leader_dies(world: &mut World<Event>, layers: Layers) -> Checked {
-    let mut cluster = Cluster::small(world, layers)?;
+    let mut cluster = Cluster::sized(world, layers)?;
     let write = async |client: &mut Client| client.insist_on_commit(&["b".into(), "k".into()], 0).await;
     cluster.require(write)?;
     for _ in 0..2 {
@@ -139,7 +139,7 @@ pub fn leader_dies(world: &mut World<Event>, layers: Layers) -> Checked {
         let delay = cluster.rng.below(8 * MILLISECOND);
         cluster.run_until(delay, |_| false)?;
         cluster.kill_leader(cluster.regions().last());
-        cluster.require(write)?;
+        cluster.require_failover(write)?;
         cluster.world().heal();
     }
     cluster.audit()

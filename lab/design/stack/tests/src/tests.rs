@@ -20,7 +20,7 @@ use crate::{run, scenarios};
 
 fn with_cluster(given: &str, seed: u64, test: impl FnOnce(&mut Cluster) -> Checked) {
     let mut world = World::new(seed, 0, None);
-    let mut cluster = Cluster::small(&mut world, Layers::from_given(given).unwrap()).unwrap();
+    let mut cluster = Cluster::sized(&mut world, Layers::from_given(given).unwrap()).unwrap();
     test(&mut cluster).unwrap_or_else(|broken| panic!("seed {seed}: {} {}", broken.id, broken.details));
 }
 
