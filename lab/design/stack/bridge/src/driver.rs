@@ -243,7 +243,11 @@ impl<S: Storage> Raft<S> {
                 return;
             }
         }
-        if output.messages.iter().any(is_from_leader) {
+        if let Some(message) = output.messages.iter().rfind(|message| is_from_leader(message)) {
+            // A leader that omits its empty entry can still serve writes.
+            if self.role() == Role::Candidate && message.term == self.term() {
+                self.leader = (self.term(), self.id());
+            }
             self.heard.insert(self.id(), self.ticks);
         }
         self.readies.add_messages(output.messages);
