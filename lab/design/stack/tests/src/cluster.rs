@@ -58,6 +58,7 @@ impl<'a> Cluster<'a> {
     pub fn new(world: &'a mut World<StoreEvent>, mut settings: Settings) -> Checked<Self> {
         let (mut rng, disk) = (world.rng("gateway"), CrashableEngine::default());
         (settings.seed, settings.message_delay) = (rng.next_u64(), Duration::from_millis(1));
+        world.stop_loops();
         let (bootstrap, open) = settings.layers.entry_points();
         Ok(Self {
             stores: Relay::new(world, Solution { bootstrap, open }, STORES, first_region())?,
