@@ -28,8 +28,8 @@ const CATCH_UP_ENTRIES: u64 = 4096;
 
 static CROSSINGS: AtomicU64 = AtomicU64::new(0);
 
-/// How often this process has entered or left a node. With one store it is odd during a call, from which the watchdog of
-/// `make my-cluster` learns which layer loops.
+/// How often this process has entered or left a node. With one store it is odd during a call, from which the watchdog
+/// of `make my-cluster` learns which layer loops.
 pub fn crossings() -> u64 {
     CROSSINGS.load(Ordering::Relaxed)
 }

@@ -1,8 +1,8 @@
 //! The write-ahead log of one shard, as numbered records in the store.
 //!
 //! A batch takes one record or several, and counts once its last one exists. A checkpoint writes the current value of
-//! every key again, in slices, which are ordinary batches between the others. Replaying the journal from its first slice
-//! then restores the shard. A final record says so, after which the earlier records are deleted.
+//! every key again, in slices, which are ordinary batches between the others. Replaying the journal from its first
+//! slice then restores the shard. A final record says so, after which the earlier records are deleted.
 //!
 //! Invariant: records are written one at a time, each by a compare-and-swap that expects no value. A request without a
 //! response may take effect at any later time, even after the gateway has restarted. It then finds its number taken, or

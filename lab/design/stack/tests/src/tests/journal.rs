@@ -135,15 +135,15 @@ fn apply(contents: &mut Pairs, commit: usize, keys: usize) {
 /// Crashes the gateway at each request of `count` commits, which must replace all records that were there before.
 fn crash_at_every_request(start: fn() -> Simulation, count: usize) {
     for point in 0.. {
-        // The requests in flight are lost, or arrive before the successor's scan, before its fence, or after all else.
-        for arrival in [None, Some(0), Some(1), Some(usize::MAX)] {
+        // The oldest request in flight is lost, or all arrive: before the successor's scan, before its fence, or last.
+        for (lost, after) in [(1, 0), (0, 0), (0, 1), (0, usize::MAX)] {
             let mut simulation = start();
-            let in_flight = simulation.run(simulation.commits.get() + count, point);
+            let mut in_flight = simulation.run(simulation.commits.get() + count, point);
             if in_flight.is_empty() {
                 assert!(start().store.keys().all(|old| !simulation.store.contains_key(old)), "no checkpoint has ended");
                 return;
             }
-            simulation.late = arrival.map(|after| (after, in_flight));
+            simulation.late = Some((after, in_flight.split_off(lost)));
             simulation.run(simulation.commits.get() + 2, usize::MAX);
             simulation.run(0, usize::MAX);
         }
