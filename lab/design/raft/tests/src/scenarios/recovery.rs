@@ -49,6 +49,27 @@ pub fn survives_power_failures(world: &mut World<Event>, start: Start) -> Checke
         cluster.world.inject(&Fault::CrashAll { down: TICK });
         cluster.run_for(2 * TICK)?;
     }
+    let leader = cluster.recover()?;
+    if voters.len() >= 5 { meets_an_old_follower(&mut cluster, leader) } else { Ok(()) }
+}
+
+/// A follower acknowledges entries that are then replaced everywhere else. It returns when their author leads again.
+fn meets_an_old_follower(cluster: &mut Cluster, author: u64) -> Checked {
+    let follower = cluster.pick(&cluster.voters_except(author));
+    let (others, mut leader) = (cluster.voters_except(follower), author);
+    cluster.world.inject(&Fault::Partition { side: [author, follower].into() });
+    (0..3).try_for_each(|_| cluster.must_propose(author).map(drop))?;
+    cluster.run_for(3 * TICK)?;
+    cluster.crash(follower)?;
+    for _ in 0..10 {
+        cluster.isolate(leader);
+        cluster.replicate(&Vec::from_iter(others.iter().copied().filter(|&id| id != leader)), 3)?;
+        cluster.world.inject(&Fault::Reconnect);
+        leader = cluster.replicate(&others, 1)?;
+        if leader == author {
+            break;
+        }
+    }
     cluster.recover().map(drop)
 }
 
