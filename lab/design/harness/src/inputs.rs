@@ -34,7 +34,7 @@ fn input(trace: &Trace, event: &TraceEvent) -> Option<String> {
             let sent = trace.events_after(event.cause.saturating_sub(1)).next().filter(|it| it.id == event.cause)?;
             Some(format!("from {}: {}", name(sent.store), fields(&sent.fields)))
         }
-        "request" => Some(fields(&event.fields)),
+        "request" | "invoke" => Some(fields(&event.fields)),
         "tick" | "synced" | "crash" | "start" => Some(event.kind.to_owned()),
         _ => None,
     }

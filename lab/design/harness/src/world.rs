@@ -200,7 +200,7 @@ impl<E> World<E> {
     pub fn begin(&mut self, kind: &'static str, node: NodeId, region: u64, fields: Fields) {
         self.cause = self.note(kind, node, region, fields);
         self.active = node;
-        if matches!(kind, "tick" | "request" | "fault" | "heal") {
+        if matches!(kind, "tick" | "request" | "invoke" | "fault" | "heal") {
             self.chain = Chain::default();
         }
     }
