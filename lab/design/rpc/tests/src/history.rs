@@ -12,8 +12,16 @@ pub fn abridge(text: &str) -> String {
     match text.len() {
         0 => "(empty)".to_owned(),
         1..=200 => text.to_owned(),
-        length => format!("{text:.80}... ({length} bytes, hash {:x})", hash()),
+        length => format!("{:.80}... ({length} bytes, hash {:x})", without_padding(text), hash()),
     }
+}
+
+fn without_padding(text: &str) -> String {
+    let (mut kept, mut rest, padding) = (String::new(), text, "~".repeat(980));
+    while let Some((before, after)) = rest.split_once('~').filter(|_| kept.len() < 80) {
+        (kept, rest) = (kept + before + "~", after.strip_prefix(&padding).unwrap_or(after).trim_start_matches('~'));
+    }
+    kept + rest
 }
 
 pub fn operation(command: &Command) -> Operation {
@@ -29,6 +37,7 @@ pub fn operation(command: &Command) -> Operation {
     }
 }
 
+/// The error is a value that a put or delete has returned.
 pub fn answer(operation: &Operation, result: Option<String>) -> Checked<Answer> {
     match (operation, result.map(|text| abridge(&text).into())) {
         (Operation::Get { .. }, value) => Ok(Answer::Value(value)),

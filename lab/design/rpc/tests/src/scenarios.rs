@@ -1,24 +1,24 @@
 //! What each graded test does. Afterwards [`crate::run`] checks that the history is linearizable.
 
 use design_harness::sim_kit::{external::External, faults::FaultMix};
-use design_harness::{Broken, Checked, MILLISECOND, SECOND, check_linearizable};
+use design_harness::{Broken, Checked, MILLISECOND, SECOND};
 use rpc_interface::Command;
 
 use crate::service::{SERVER, Service, client};
 
 /// The client that the faults of a race hit, and the client that uses its key meanwhile.
-const VICTIM: u64 = client(1);
-const RIVAL: u64 = client(2);
+pub const VICTIM: u64 = client(1);
+pub const RIVAL: u64 = client(2);
 pub const COMMANDS: u64 = 6;
 /// A race runs with each command, on a present key and on an absent one, with and without a write by the rival.
 pub const RACES: u64 = 4 * COMMANDS;
 const SPACE_LIMIT: i64 = 16 * 1024;
 
-fn get(key: &str) -> Command {
+pub fn get(key: &str) -> Command {
     Command::Get { key: key.into() }
 }
 
-fn set(key: &str, value: Option<&str>) -> Command {
+pub fn set(key: &str, value: Option<&str>) -> Command {
     value.map_or(Command::Delete { key: key.into() }, |value| Command::Put { key: key.into(), value: value.into() })
 }
 
@@ -54,13 +54,42 @@ fn finish_race(service: &mut Service, case: u64) -> Checked {
     service.execute(RIVAL, &get("k"))
 }
 
+/// Tells whether a milestone exists. Every subtlety is left to the tests.
+pub fn basic_run(service: &mut Service, milestone: &str) -> Checked {
+    if matches!(milestone, "m2" | "m4") {
+        service.world.network.cut(VICTIM, SERVER);
+    }
+    service.submit(VICTIM, &set("k", Some("old")))?;
+    service.run_for(15 * MILLISECOND)?;
+    service.world.heal();
+    // A slow retry is still a retry.
+    service.run_until(60 * SECOND, |service| service.observed.pending.is_empty())?;
+    service.await_result(VICTIM)?;
+    match milestone {
+        "m1" => {
+            service.execute(VICTIM, &swap("k", Some("old"), "new"))?;
+            service.execute(RIVAL, &get("k"))?;
+            service.execute(VICTIM, &set("k", None))?;
+        }
+        "m2" => {}
+        _ => service.restart_server()?,
+    }
+    service.execute(RIVAL, &get("k"))?;
+    if milestone == "m4" {
+        (0..2_000).try_for_each(|_| service.execute(VICTIM, &set("k", Some("new"))))?;
+        limit_disk(service, 2_000)?;
+        limit_space("the server's memory", SERVER, service.drop_and_measure(SERVER), 2_000)?;
+    }
+    Ok(())
+}
+
 pub fn commands(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     for _ in 0..2 {
         service.submit(VICTIM, &command)?;
         service.run_for(5 * MILLISECOND)?;
         if !service.observed.pending.is_empty() {
-            return Err(Broken::stuck("C-LATENCY", format!("{command:?} is still pending")));
+            service.world.record(Broken::stuck("C-LATENCY", format!("{command:?} is still pending")).at_node(VICTIM));
         }
         finish_race(service, case)?;
     }
@@ -108,18 +137,21 @@ pub fn outage(service: &mut Service, case: u64, loses_requests: bool) -> Checked
     service.world.network.cut(from, to);
     service.submit(VICTIM, &command)?;
     let seconds = [1, 60, 600][(case / RACES) as usize];
-    (0..seconds).try_for_each(|_| limit_messages(service, 50, "waiting"))?;
+    (0..seconds).try_for_each(|_| limit_messages(service, 50, "waiting", "rpc-7"))?;
     finish_race(service, case)?;
     service.run_for(SECOND)?;
-    limit_messages(service, 0, "idle")
+    limit_messages(service, 0, "idle", "rpc-8")
 }
 
-fn limit_messages(service: &mut Service, limit: usize, state: &str) -> Checked {
+fn limit_messages(service: &mut Service, limit: usize, state: &str, rule: &str) -> Checked {
     let before = service.observed.sent.len();
     service.run_for(SECOND)?;
     let count = service.observed.sent[before..].iter().filter(|(from, ..)| *from == VICTIM).count();
-    let details = format!("client 1 sent {count} messages in 1 s while it was {state}");
-    if count <= limit { Ok(()) } else { Err(Broken::resource("C-TRAFFIC", details)) }
+    if count > limit {
+        let details = format!("client 1 sent {count} messages in 1 s while it was {state}");
+        service.world.record(Broken::resource("C-TRAFFIC", details).rule(rule).at_node(VICTIM));
+    }
+    Ok(())
 }
 
 /// Old requests arrive when the key has other values, before and after the victim's next commands.
@@ -174,7 +206,7 @@ pub fn under_faults(service: &mut Service, crashes: bool) -> Checked {
         service.run_for(20 * MILLISECOND)?;
     }
     // Checked now too, so that a shrunk trace ends with the commands that matter.
-    check_linearizable(&service.observed.history)?;
+    service.check_history()?;
     service.outputs_until_crash = None;
     service.world.heal();
     (1..=3).try_for_each(|id| service.await_result(client(id)))?;
@@ -184,12 +216,17 @@ pub fn under_faults(service: &mut Service, crashes: bool) -> Checked {
     })
 }
 
+/// The ids of 98 further clients.
+pub fn crowd() -> impl Iterator<Item = u32> {
+    (0..97).map(|number| number << 25).chain([u32::MAX])
+}
+
 /// While the victim's responses are lost, 98 more clients submit commands. Then every request arrives again.
 pub fn many_clients(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     service.world.network.cut(SERVER, VICTIM);
     service.submit(VICTIM, &command)?;
-    for id in (0..97).map(|number| number << 25).chain([u32::MAX]) {
+    for id in crowd() {
         service.execute(client(id), &set("other", Some(&id.to_string())))?;
         service.execute(RIVAL, &get("other"))?;
     }
@@ -208,16 +245,20 @@ pub fn bounded_space(service: &mut Service, case: u64) -> Checked {
         let key = format!("{number:016}");
         service.execute(VICTIM, &command(case, &key, "old", &key))?;
         service.execute(RIVAL, &set(&key, None))?;
-        let records = service.observed.disk.iter().map(|(name, contents)| (name.len() + contents.len()) as i64);
-        limit_space("the disk", records.sum(), 2 * number)?;
+        limit_disk(service, 2 * number)?;
     }
     service.duplicate_messages(20, |from, _| from == VICTIM)?;
     (1..=20).try_for_each(|number| service.execute(RIVAL, &get(&format!("{number:016}"))))?;
     let nodes = [("the server's memory", SERVER), ("client 1's memory", VICTIM), ("client 2's memory", RIVAL)];
-    nodes.into_iter().try_for_each(|(place, node)| limit_space(place, service.drop_and_measure(node), 5_000))
+    nodes.into_iter().try_for_each(|(place, node)| limit_space(place, node, service.drop_and_measure(node), 5_000))
 }
 
-fn limit_space(place: &str, bytes: i64, commands: u64) -> Checked {
+fn limit_disk(service: &Service, commands: u64) -> Checked {
+    let records = service.observed.disk.iter().map(|(name, contents)| (name.len() + contents.len()) as i64);
+    limit_space("the disk", SERVER, records.sum(), commands)
+}
+
+fn limit_space(place: &str, node: u64, bytes: i64, commands: u64) -> Checked {
     let details = || format!("{place} has {bytes} bytes after {commands} commands");
-    if bytes <= SPACE_LIMIT { Ok(()) } else { Err(Broken::resource("C-SPACE", details())) }
+    if bytes <= SPACE_LIMIT { Ok(()) } else { Err(Broken::resource("C-SPACE", details()).at_node(node)) }
 }

@@ -1,13 +1,14 @@
 //! A solution's clients and server in the simulated world. Invariant: the history has every command and result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use design_harness::sim_kit::history::{History, OperationId, Outcome};
-use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, SUPERVISOR, Step, World};
+use design_harness::sim_kit::history::{Answer, History, OperationId, Outcome};
+use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, SUPERVISOR, Step, World, check_linearizable};
 use rpc_interface::{Client, Command, Disk, Server, StartClient, StartServer};
 
 use crate::history::{abridge, answer, operation};
 use crate::host::{self, Host, Output};
+use crate::large::padded;
 
 pub const SERVER: u64 = 1;
 const TICK: u64 = 10 * MILLISECOND;
@@ -27,6 +28,7 @@ pub enum Event {
 struct Nodes {
     server: Option<Box<dyn Server>>,
     clients: BTreeMap<u64, Option<Box<dyn Client>>>,
+    ticking: BTreeSet<u64>,
     /// The number of heap blocks that each node has allocated and not freed.
     blocks: BTreeMap<u64, i64>,
 }
@@ -47,6 +49,8 @@ pub struct Service<'a> {
     pub observed: Observed,
     /// The server crashes after this many more writes and sends, instead of the next one.
     pub outputs_until_crash: Option<u64>,
+    /// Whether [`Service::submit`] pads keys and values to the greatest length.
+    pub pads: bool,
     start: (StartClient, StartServer),
     nodes: Nodes,
 }
@@ -54,14 +58,16 @@ pub struct Service<'a> {
 impl<'a> Service<'a> {
     pub fn start(world: &'a mut World<Event>, start: (StartClient, StartServer)) -> Checked<Self> {
         world.add_node(SERVER);
+        world.stop_loops();
         let (observed, nodes) = Default::default();
-        let mut service = Self { world, observed, outputs_until_crash: None, start, nodes };
+        let mut service = Self { world, observed, outputs_until_crash: None, pads: false, start, nodes };
         service.handle(Step::Restart(SERVER)).map(|()| service)
     }
 
     /// Submits a command. A client starts with its first one.
     pub fn submit(&mut self, node: u64, command: &Command) -> Checked {
-        if !self.nodes.clients.contains_key(&node) {
+        let command = &if self.pads { padded(command) } else { command.clone() };
+        if self.nodes.ticking.insert(node) {
             self.world.after(TICK, Event::Tick(node));
         }
         self.world.begin("invoke", node, 0, vec![("what", operation(command).to_string().into())]);
@@ -79,7 +85,17 @@ impl<'a> Service<'a> {
     pub fn await_result(&mut self, node: u64) -> Checked {
         self.run_until(2 * SECOND, |service| !service.observed.pending.contains_key(&node))?;
         let Some(&id) = self.observed.pending.get(&node) else { return Ok(()) };
-        Err(Broken::stuck("C-PROGRESS", self.observed.history.records()[id].to_string()))
+        Err(Broken::stuck("C-PROGRESS", self.observed.history.records()[id].to_string()).at_node(node))
+    }
+
+    pub fn check_history(&self) -> Checked {
+        check_linearizable(&self.observed.history).map_err(|broken| broken.at_node(SERVER))
+    }
+
+    /// Stops the ticks of each client until its next command. To the server, its messages are lost meanwhile.
+    pub fn suspend_clients(&mut self) -> Checked {
+        self.nodes.ticking.clear();
+        self.run_for(TICK)
     }
 
     pub fn run_for(&mut self, duration: u64) -> Checked {
@@ -140,6 +156,7 @@ impl<'a> Service<'a> {
             Step::Event(Event::Message { to, text, .. }) => {
                 return self.call_client(to, |client, host| client.receive(host, text.clone()));
             }
+            Step::Event(Event::Tick(node)) if !self.nodes.ticking.contains(&node) => return Ok(()),
             Step::Event(Event::Tick(node)) => {
                 self.world.after(TICK, Event::Tick(node));
                 self.world.begin("tick", node, 0, Vec::new());
@@ -152,7 +169,7 @@ impl<'a> Service<'a> {
                 break;
             }
             self.outputs_until_crash = self.outputs_until_crash.map(|left| left - 1);
-            self.perform(SERVER, output)?;
+            self.perform(SERVER, output);
         }
         Ok(())
     }
@@ -161,10 +178,11 @@ impl<'a> Service<'a> {
         let client = self.nodes.clients.entry(node).or_default();
         let blocks = self.nodes.blocks.entry(node).or_default();
         let outputs = host::measure(blocks, |host| call(client.get_or_insert_with(self.start.0).as_mut(), host))?;
-        outputs.into_iter().try_for_each(|output| self.perform(node, output))
+        outputs.into_iter().for_each(|output| self.perform(node, output));
+        Ok(())
     }
 
-    fn perform(&mut self, node: u64, output: Output) -> Checked {
+    fn perform(&mut self, node: u64, output: Output) {
         match output {
             Output::Request(text) => self.send(node, SERVER, text),
             Output::Response(id, text) => self.send(SERVER, client(id), text),
@@ -178,14 +196,16 @@ impl<'a> Service<'a> {
                 self.world.note("write", SERVER, 0, vec![("what", format!("writes {}", changes.join(", ")).into())]);
             }
             Output::Complete(result) => {
-                let idle = || format!("client {} called `complete` without a pending command", node - FIRST_CLIENT);
-                let id = self.observed.pending.remove(&node).ok_or_else(|| Broken::contract("C-RESULT", idle()))?;
-                let outcome = Outcome::Ok(answer(&self.observed.history.records()[id].operation, result)?);
+                let Some(id) = self.observed.pending.remove(&node) else {
+                    let details = format!("client {} called `complete` without a pending command", node - FIRST_CLIENT);
+                    return self.world.record(Broken::contract("C-RESULT", details).rule("rpc-14"));
+                };
+                let answer = answer(&self.observed.history.records()[id].operation, result);
+                let outcome = Outcome::Ok(answer.map_err(|broken| self.world.record(broken)).unwrap_or(Answer::Done));
                 self.world.note("complete", node, 0, vec![("outcome", outcome.to_string().into())]);
                 self.observed.history.complete(id, outcome, self.world.now());
             }
         }
-        Ok(())
     }
 
     fn send(&mut self, from: u64, to: u64, text: String) {
