@@ -14,11 +14,15 @@ use crate::service::{SERVER, Service, client};
 const KEYS: usize = 260;
 
 /// Fills the server, runs the cases one after another, and checks that their faults have harmed nothing older.
-pub fn run(service: &mut Service, cases: &[u64], scenario: &dyn Fn(&mut Service, u64) -> Checked) -> Checked {
+pub fn run(
+    service: &mut Service,
+    is_crowded: bool,
+    cases: &[u64],
+    scenario: &dyn Fn(&mut Service, u64) -> Checked,
+) -> Checked {
     // These texts are short, because a correct server may write its whole state for each command.
     let keys = Vec::from_iter((0..KEYS).map(|number| number.to_string()));
-    // A scenario may add the hundredth client.
-    for (id, key) in crowd().skip(1).zip(&keys) {
+    for (id, key) in crowd().filter(|_| is_crowded).zip(&keys) {
         service.execute(client(id), &set(key, Some("old")))?;
         service.suspend_clients()?;
     }

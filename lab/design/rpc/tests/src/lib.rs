@@ -39,11 +39,12 @@ pub fn run(name: &'static str, start_client: StartClient, start_server: StartSer
         service.check_history().and(outcome)
     };
     let test = test.graded(&SPECIFICATION, |world| check(world, &|service| basic_run(service, &name[..2])));
+    let is_m4 = name.starts_with("m4");
     // One more case repeats the cases `large` at the limits.
     let cases = |count: u64, large: &[u64], scenario: fn(&mut Service, u64) -> Checked| {
         test.each_case(|world, case| match case.checked_sub(count) {
             None => check(world, &|service| scenario(service, case)).map(|()| true),
-            Some(0) if !large.is_empty() => check(world, &|it| large::run(it, large, &scenario)).map(|()| true),
+            Some(0) if !large.is_empty() => check(world, &|it| large::run(it, is_m4, large, &scenario)).map(|()| true),
             Some(_) => Ok(false),
         })
     };
@@ -51,7 +52,7 @@ pub fn run(name: &'static str, start_client: StartClient, start_server: StartSer
     let both_sizes = |count, scenario| cases(count, &first(count), scenario);
     let random = |crashes| {
         test.each_seed(|world| match world.seed() % 25 {
-            7 => check(world, &|service| large::run(service, &[0], &|service, _| under_faults(service, crashes))),
+            7 => check(world, &|it| large::run(it, false, &[0], &|it, _| under_faults(it, crashes))),
             _ => check(world, &|service| under_faults(service, crashes)),
         })
     };
@@ -70,7 +71,14 @@ pub fn run(name: &'static str, start_client: StartClient, start_server: StartSer
         "m3_late_requests_rpc" => both_sizes(RACES / 2, |service, case| late_requests(service, case, RESTART)),
         "m3_under_faults_rpc" => random(true),
         "m4_bounded_space_rpc" => cases(COMMANDS, &[], bounded_space),
-        "m4_many_clients_rpc" => cases(2 * RACES, &[4, RACES + 4], many_clients),
+        "m4_many_clients_rpc" => {
+            // Earlier milestones do not ask for many clients, so this large run repeats their crashes.
+            let large = Vec::from_iter([4, RACES + 4].into_iter().chain(2 * RACES..6 * RACES));
+            cases(2 * RACES, &large, |service, case| match case.checked_sub(2 * RACES) {
+                None => many_clients(service, case),
+                Some(case) => crash(service, case),
+            })
+        }
         _ => panic!("there is no test {name}; add it to `run`"),
     }
 }

@@ -172,6 +172,8 @@ pub fn late_requests(service: &mut Service, case: u64, between: fn(&mut Service)
 pub fn late_responses(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     service.duplicate_messages_to(VICTIM)?;
+    // An exchange that they start has time to repeat.
+    service.run_for(50 * MILLISECOND)?;
     service.world.network.cut(VICTIM, SERVER);
     service.submit(VICTIM, &command)?;
     service.duplicate_messages_to(VICTIM)?;

@@ -123,9 +123,10 @@ impl<'a> Service<'a> {
         self.duplicate_messages(usize::MAX, |_, to| to == node)
     }
 
-    /// Delivers late copies of the first `count` messages whose sender and receiver are selected.
+    /// Delivers late copies of the first `count` different messages whose sender and receiver are selected.
     pub fn duplicate_messages(&mut self, count: usize, select: impl Fn(u64, u64) -> bool) -> Checked {
-        let selected = self.observed.sent.iter().filter(|(from, to, _)| select(*from, *to));
+        let mut seen = BTreeSet::new();
+        let selected = self.observed.sent.iter().filter(|&sent| select(sent.0, sent.1) && seen.insert(sent));
         for (from, to, text) in selected.take(count).cloned() {
             let what = format!("(a late copy) {}", abridge(&text));
             self.world.send(from, to, 0, vec![("what", what.into())], Event::Message { from, to, text });
