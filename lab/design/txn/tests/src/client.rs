@@ -10,11 +10,12 @@ use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::{Broken, Checked, FIRST_CLIENT};
 use txn_interface::{Bytes, KeyRange, Outcome, Timestamp};
 
-use crate::inputs::draw_value;
+use crate::inputs::{MAX_LENGTH, draw_value, padded};
 use crate::link::{Call, ClientLink, traced};
 use crate::mishap::Faults;
 use crate::report::Subject;
 use crate::sim::{ClientId, Sim, State};
+use crate::size::Size;
 use crate::solution::AnyTransaction;
 
 /// A key of a scenario.
@@ -40,9 +41,17 @@ pub struct Record {
     pub scope: Rc<[KeyRange]>,
     /// Its latest calls.
     pub calls: Vec<Rc<Call>>,
+    /// The calls of its latest operation since [`State::engine_changes`] reached `engine_changes`.
+    pub idle_calls: usize,
+    pub engine_changes: u64,
 }
 
 impl Record {
+    /// Whether it puts back what it has read, which is the one value that does not identify it.
+    pub fn rewrites(&self, key: &Bytes, value: &Option<Bytes>) -> bool {
+        value.is_some() && self.reads.contains(&(key.clone(), value.clone()))
+    }
+
     pub fn is_committing(&self) -> bool {
         self.called_commit && self.ended.is_none()
     }
@@ -70,34 +79,35 @@ impl State {
     }
 
     /// Checks that the transaction had a reason for its outcome.
-    fn check_outcome(&mut self, start_ts: Timestamp, outcome: Outcome) -> Checked {
+    fn check_outcome(&mut self, start_ts: Timestamp, outcome: Outcome) {
         let record = &self.records[&start_ts];
         let is_rival = |(other_ts, other): (&Timestamp, &Record)| {
             let is_concurrent = other.called_commit && other.ended.is_none_or(|ended| ended > record.began);
             *other_ts != start_ts && is_concurrent && other.writes.keys().any(|key| record.writes.contains_key(key))
         };
-        let (id, fault) = match outcome {
-            Outcome::Committed(_) if record.writes.is_empty() => return Ok(()),
-            _ if record.writes.is_empty() => ("X-COMMITS", "it wrote nothing"),
+        let (id, rule, fault) = match outcome {
+            Outcome::Committed(_) if record.writes.is_empty() => return,
+            _ if record.writes.is_empty() => ("X-COMMITS", "txn-16", "it wrote nothing"),
             Outcome::Committed(commit_ts) if !record.timestamps.contains(&commit_ts) => {
-                ("X-COMMIT-TS", "it did not get that timestamp from the oracle during its commit")
+                ("X-COMMIT-TS", "txn-15", "it did not get that timestamp from the oracle during its commit")
             }
             Outcome::Undetermined if !record.may_be_undetermined => {
-                ("X-UNDETERMINED", "none of its calls timed out, and its client did not stall")
+                ("X-UNDETERMINED", "txn-35", "none of its calls timed out, and its client did not stall")
             }
             Outcome::Aborted if !self.faults.occurred && !self.records.iter().any(is_rival) => {
-                ("X-COMMITS", "there was no fault, and no concurrent transaction tried to commit one of its keys")
+                ("X-COMMITS", "txn-22", "there was no fault, and no concurrent commit wrote one of its keys")
             }
-            _ => return Ok(()),
+            _ => return,
         };
-        Err(self.blame(id, start_ts, format!("transaction {start_ts} returned {outcome:?}, but {fault}")))
+        let broken = self.blame(id, start_ts, format!("transaction {start_ts} returned {outcome:?}, but {fault}"));
+        self.tolerate(rule, broken);
     }
 
     /// A failure whose report shows the calls that concern the transaction.
     pub fn blame(&mut self, id: &'static str, start_ts: Timestamp, what: String) -> Broken {
         let keys = self.records[&start_ts].writes.keys().cloned().collect();
         self.subject = Subject { transactions: vec![start_ts], keys };
-        Broken::safety(id, what)
+        Broken::contract(id, what).at_node(FIRST_CLIENT + self.records[&start_ts].client)
     }
 }
 
@@ -122,6 +132,7 @@ impl Session {
             let fields = vec![("client", client.into()), ("what", what.clone().into())];
             state.world.begin("invoke", FIRST_CLIENT + client, 0, fields);
             state.record(start_ts).scope = scope.into();
+            state.record(start_ts).idle_calls = 0;
             let (since, is_commit) = (state.world.now(), state.record(start_ts).called_commit);
             state.operations.insert(start_ts, Operation { client, what, since, is_commit });
         }
@@ -195,13 +206,14 @@ impl Sim {
 impl Txn {
     /// Writes a value that no other transaction writes.
     pub fn put(&mut self, key: &[u8]) {
-        if self.sim.varies(500) { self.put_unusual(key) } else { self.put_padded(key, 0) }
+        let length = if self.sim.inputs.size == Size::Long { MAX_LENGTH } else { 0 };
+        if self.sim.varies(500) { self.put_unusual(key) } else { self.put_padded(key, length) }
     }
 
     /// Like [`Txn::put`], with a plain value of at least `length` bytes.
     pub fn put_padded(&mut self, key: &[u8], length: usize) {
-        let value = format!("{:.<length$}", format!("v{}", self.sim.state().serial()));
-        self.write(key, Some(value.into()));
+        let value = padded(format!("v{}", self.sim.state().serial()).as_bytes(), length);
+        self.write(key, Some(value));
     }
 
     /// Writes a value of any length and any bytes that the key has never had.
@@ -282,7 +294,8 @@ impl Txn {
         }
     }
 
-    pub async fn commit(self) -> Outcome {
+    pub async fn commit(mut self) -> Outcome {
+        self.sim.clone().widen(&mut self);
         let Self { start_ts, sim, inner, session } = self;
         sim.state().record(start_ts).called_commit = true;
         let writes = traced(format_args!("{:?}", sim.state().record(start_ts).writes));
@@ -291,21 +304,37 @@ impl Txn {
         let outcome = session.perform(what, scope, inner.commit()).await;
         let mut state = sim.state();
         state.record(start_ts).outcome = Some(outcome);
-        if let Err(broken) = state.check_outcome(start_ts, outcome) {
-            state.fail(broken);
-        }
+        state.check_outcome(start_ts, outcome);
         drop(state);
         outcome
     }
 
     /// Commits, and fails the test with `because` unless the outcome is `Committed`.
     pub async fn must_commit(self, because: &str) -> Checked {
-        let (sim, start_ts) = (self.sim.clone(), self.start_ts);
+        self.must_commit_by("txn-22", because).await
+    }
+
+    /// The same under another rule. After a breach the writes are retried, because the scenario relies on them.
+    pub async fn must_commit_by(self, rule: &'static str, because: &str) -> Checked {
+        let (sim, start_ts, client) = (self.sim.clone(), self.start_ts, self.session.0.client);
         let outcome = self.commit().await;
         if matches!(outcome, Outcome::Committed(_)) {
             return Ok(());
         }
         let what = format!("transaction {start_ts} returned {outcome:?}, but {because}");
-        Err(sim.state().blame("X-COMMITS", start_ts, what))
+        let broken = sim.state().blame("X-COMMITS", start_ts, what);
+        sim.state().tolerate(rule, broken);
+        let writes = sim.state().record(start_ts).writes.clone();
+        // The retry would hide writes that are visible despite the outcome.
+        sim.read(client, &Vec::from_iter(writes.keys())).await;
+        let write = |txn: &mut Txn| {
+            for (key, value) in &writes {
+                match value {
+                    Some(value) => txn.put_padded(key, value.len()),
+                    None => txn.delete(key),
+                }
+            }
+        };
+        sim.retry(client, &write).await
     }
 }

@@ -9,6 +9,7 @@ use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{MILLISECOND, SECOND};
 use txn_interface::{Bytes, KeyRange, ShardId, Timestamp};
 
+use crate::size::Size;
 use crate::workload::{PLAIN_KEYS, pick};
 
 /// The most bytes in a key or a value.
@@ -19,6 +20,7 @@ pub const YEAR: u64 = 365 * 24 * 3_600 * SECOND;
 
 pub struct Inputs {
     pub is_random: bool,
+    pub size: Size,
     pub ranges: Vec<(ShardId, KeyRange)>,
     pub first_timestamp: Timestamp,
     pub timestamp_step: Timestamp,
@@ -29,9 +31,14 @@ pub struct Inputs {
 
 impl Inputs {
     pub fn plain() -> Self {
-        let ranges = ranges(vec![1, 2, 3], &["h".into(), "p".into()]);
-        let keys = PLAIN_KEYS.iter().map(|&key| key.into()).collect();
-        Self { is_random: false, ranges, first_timestamp: 10, timestamp_step: 10, clock: 0, keys }
+        Self::sized(Size::Small)
+    }
+
+    pub fn sized(size: Size) -> Self {
+        let key = |letter| if size == Size::Long { padded(letter, MAX_LENGTH) } else { Bytes::from_static(letter) };
+        let ranges = ranges(vec![1, 2, 3], &[key(b"h"), key(b"p")]);
+        let keys = PLAIN_KEYS.iter().copied().map(key).collect();
+        Self { is_random: false, size, ranges, first_timestamp: 10, timestamp_step: 10, clock: 0, keys }
     }
 
     pub fn draw(rng: &mut SeededRng) -> Self {
@@ -49,7 +56,8 @@ impl Inputs {
         let (bits, timestamp_step) = pick(rng, &[(8, 1), (16, 10), (32, 1), (32, 10), (56, 1 << 33), (63, 1)]);
         let first_timestamp = (1 << bits) - rng.below(12) * timestamp_step;
         let clock = pick(rng, &[1 << 32, MILLISECOND << 32, 100 * YEAR]) - rng.below(3 * SECOND);
-        Self { is_random: true, ranges: ranges(ids, &boundaries), first_timestamp, timestamp_step, clock, keys }
+        let ranges = ranges(ids, &boundaries);
+        Self { is_random: true, size: Size::Small, ranges, first_timestamp, timestamp_step, clock, keys }
     }
 
     /// The key for which a letter stands. Any other key stands for itself.
@@ -63,6 +71,10 @@ impl Inputs {
         let (stem, suffix) = (self.key(name), format!("-{number:04}"));
         [&stem[..stem.len().min(MAX_LENGTH - suffix.len())], suffix.as_bytes()].concat().into()
     }
+}
+
+pub fn padded(text: &[u8], length: usize) -> Bytes {
+    [text, &vec![b'.'; length.saturating_sub(text.len())]].concat().into()
 }
 
 fn ranges(ids: Vec<ShardId>, boundaries: &[Bytes]) -> Vec<(ShardId, KeyRange)> {

@@ -1,6 +1,6 @@
 //! A client's link to the shards and the oracle.
 
-use std::io::{Cursor, Write};
+use std::fmt::{self, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,11 +10,12 @@ use txn_interface::{CALL_TIMEOUT, KeyRange, ShardId, Timeout, Timestamp};
 
 use crate::executor::Slot;
 use crate::mishap::Transit;
+use crate::progress::REPETITION_DELAY;
 use crate::report::Entry;
-use crate::sim::{ClientId, Event, Sim};
+use crate::sim::{ClientId, Event, Sim, State};
 
-/// The trace shows this many bytes of the text of a message.
-const TRACED_BYTES: usize = 1_000;
+/// The trace shows about this many bytes of the text of a message.
+const TRACED_BYTES: usize = 400;
 
 /// How many of a transaction's calls a failure report shows.
 const REPORTED_CALLS: usize = 8;
@@ -58,21 +59,33 @@ impl Envelope {
 }
 
 /// The start of a text. Formatting all of a large message would take most of a run's time.
-pub fn traced(text: std::fmt::Arguments) -> String {
-    let mut buffer = Cursor::new([0; TRACED_BYTES]);
-    let ellipsis = if buffer.write_fmt(text).is_ok() { "" } else { "…" };
-    String::from_utf8_lossy(&buffer.get_ref()[..buffer.position() as usize]).into_owned() + ellipsis
+pub fn traced(text: fmt::Arguments) -> String {
+    struct Start(String);
+    impl Write for Start {
+        fn write_str(&mut self, part: &str) -> fmt::Result {
+            self.0.push_str(part);
+            if self.0.len() > TRACED_BYTES { Err(fmt::Error) } else { Ok(()) }
+        }
+    }
+    let mut start = Start(String::with_capacity(TRACED_BYTES + 16));
+    if start.write_fmt(text).is_ok() { start.0 } else { start.0 + "…" }
 }
 
 impl Sim {
     /// Sends a message, unless a mishap interferes.
     pub(crate) fn send(&self, envelope: Envelope) {
-        let transit = self.transit_of(&envelope);
-        if matches!(transit, Transit::Normal | Transit::Repeated(_)) {
+        let is_repeating = |state: &State| state.is_repeating(&state.records[&envelope.call.start_ts]);
+        let transit = match self.transit_of(&envelope) {
+            Transit::Normal if envelope.response.is_none() && is_repeating(&self.state()) => {
+                Transit::Delayed(REPETITION_DELAY)
+            }
+            transit => transit,
+        };
+        if matches!(transit, Transit::Normal | Transit::Repeated(_) | Transit::ShardCrashes) {
             self.transmit(envelope.clone());
         }
         match transit {
-            Transit::Normal => {}
+            Transit::Normal | Transit::ShardCrashes => {}
             Transit::Lost | Transit::AllLost | Transit::LinkLost => {
                 self.note_fault(envelope.call.client, format!("the network loses {}", envelope.describe()));
             }
@@ -145,6 +158,7 @@ impl Link for ClientLink {
         let scope = self.sim.state().record(start_ts).scope.clone();
         let call = Rc::new(Call { client, shard, request, start_ts, scope, result: Slot::new() });
         let envelope = Envelope { call: call.clone(), response: None };
+        self.sim.state().count_call(start_ts);
         self.sim.send(envelope.clone());
         let mut state = self.sim.state();
         state.costs.requests += 1;

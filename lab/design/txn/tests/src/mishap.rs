@@ -14,6 +14,12 @@ use crate::sim::{ClientId, Sim};
 /// [`LOCK_TTL`] in microseconds.
 pub const TTL: u64 = LOCK_TTL.as_micros() as u64;
 
+/// How long a server is down after an aimed crash.
+pub const DOWNTIME: u64 = 100 * MILLISECOND;
+
+/// Trouble at this position never strikes, but sets [`Faults::counted`].
+pub const ONLY_COUNT: u64 = 1 << 40;
+
 /// What happens to a request or response, and at the same moment to its client.
 #[derive(Clone, Copy, Debug)]
 pub struct Mishap(pub Transit, pub Health);
@@ -24,11 +30,13 @@ pub enum Transit {
     Lost,
     /// This message is lost, and so are all later ones to and from the client, until it dies or the faults end.
     AllLost,
-    /// The same, but only between the client and this message's shard.
+    /// The same, but only between the client and this message's shard, and with random inputs any others.
     LinkLost,
     Delayed(u64),
     /// The message arrives, and a copy arrives this much later.
     Repeated(u64),
+    /// The server crashes before the request arrives, or after the response has left.
+    ShardCrashes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +81,10 @@ pub struct Faults {
     pub spare_timestamps: usize,
     pub awaiting_timestamp: BTreeSet<ClientId>,
     cut_off: BTreeSet<ClientId>,
-    cut_link: Option<(ClientId, ShardId)>,
+    cut_links: BTreeSet<(ClientId, ShardId)>,
+    dying: BTreeSet<ClientId>,
+    /// How many positions the trouble at [`ONLY_COUNT`] could have had.
+    pub counted: u64,
 }
 
 /// Counts a write, and returns the fault if it is aimed at this one.
@@ -115,7 +126,11 @@ impl Sim {
     pub(crate) fn disarm(&self, client: ClientId) -> bool {
         let struck = !self.is_aimed_at(client);
         let faults = &mut self.state().faults;
-        faults.mishaps.remove(&client);
+        let left = faults.mishaps.remove(&client).map(|it| it.0);
+        let left = left.or(faults.crash.map(|it| it.0)).or(faults.slow_write.map(|it| it.0));
+        if let Some(left) = left.filter(|left| (ONLY_COUNT / 2..=ONLY_COUNT).contains(left)) {
+            faults.counted = ONLY_COUNT - left;
+        }
         faults.awaiting_timestamp.remove(&client);
         (faults.crash, faults.slow_write) = (None, None);
         struck
@@ -127,12 +142,12 @@ impl Sim {
         self.sleep(MILLISECOND).await;
     }
 
-    /// Keeps the shard down for five minutes.
+    /// Keeps the shard down for five minutes, or for less if hundreds of calls may be retried all the time.
     pub(crate) fn start_outage(&self, shard: ShardId) {
-        const DURATION: u64 = 300 * SECOND;
-        let end = self.now() + DURATION;
+        let duration = if self.inputs.size.has_many_keys() { 12 } else { 300 } * SECOND;
+        let end = self.now() + duration;
         self.state().faults.last_until(end);
-        self.state().world.crash(shard, Some(DURATION));
+        self.state().world.crash(shard, Some(duration));
     }
 
     /// Crashes the shard's server. It stays down until [`Sim::heal`].
@@ -150,6 +165,7 @@ impl Sim {
                 .iter()
                 .for_each(|&(store, _)| sim.state().world.inject(&Fault::SetDisk { store, sync_micros }));
         };
+        let later = if self.inputs.size.has_many_keys() { MILLISECOND } else { later };
         set(self, next);
         self.state().log(Entry::Fault(format!("the next write takes {} ms", next / MILLISECOND), None));
         let write_started = self.state().faults.write_started.clone();
@@ -164,9 +180,10 @@ impl Sim {
         let mut state = self.state();
         let end = state.now() + duration;
         state.faults.last_until(end);
-        let mix = FaultMix { crashes: true, unreliable: true, slow_disks: true, ..FaultMix::NONE };
+        let slows = !self.inputs.size.has_many_keys();
+        let mix = FaultMix { crashes: true, unreliable: slows, slow_disks: slows, ..FaultMix::NONE };
         state.world.plan_faults(mix, duration);
-        state.log(Entry::Fault(format!("network and disks are unreliable for {} s", duration / SECOND), None));
+        state.log(Entry::Fault(format!("random faults occur for {} s", duration / SECOND), None));
         self.background(async move |sim| {
             sim.sleep(duration).await;
             sim.heal();
@@ -177,16 +194,20 @@ impl Sim {
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         state.faults.cut_off.clear();
-        state.faults.cut_link = None;
+        state.faults.cut_links.clear();
         state.world.heal();
     }
 
     /// Counts a message towards its client's mishap, and returns what happens to it.
     pub(crate) fn transit_of(&self, envelope: &Envelope) -> Transit {
         let client = envelope.call.client;
-        let is_link_cut = self.state().faults.cut_link == Some((client, envelope.call.shard));
+        let is_link_cut = self.state().faults.cut_links.contains(&(client, envelope.call.shard));
         if is_link_cut || self.state().faults.cut_off.contains(&client) {
             return Transit::AllLost;
+        }
+        let is_dying = self.state().faults.dying.contains(&client);
+        if is_dying && self.varies(400) {
+            return Transit::Lost;
         }
         if self.state().faults.awaiting_timestamp.contains(&client) {
             return Transit::Normal;
@@ -211,6 +232,7 @@ impl Sim {
         let message = if envelope.response.is_some() { "response" } else { "request" };
         let fate = match transit {
             Transit::Normal => "arrives".to_owned(),
+            Transit::ShardCrashes => "is under way when its shard crashes,".to_owned(),
             Transit::Lost => "is lost".to_owned(),
             Transit::AllLost => "and all later messages are lost".to_owned(),
             Transit::LinkLost => "and all later messages on its link are lost".to_owned(),
@@ -228,7 +250,11 @@ impl Sim {
         if transit == Transit::AllLost {
             self.state().faults.cut_off.insert(client);
         } else if transit == Transit::LinkLost {
-            self.state().faults.cut_link = Some((client, envelope.call.shard));
+            for &(shard, _) in self.inputs.ranges.iter().filter(|it| it.0 == envelope.call.shard || self.varies(300)) {
+                self.state().faults.cut_links.insert((client, shard));
+            }
+        } else if transit == Transit::ShardCrashes {
+            self.state().world.crash(envelope.call.shard, Some(DOWNTIME));
         }
         match health {
             Health::Runs => {}
@@ -236,7 +262,11 @@ impl Sim {
             Health::StallsUntilWrite => self.stall(client, TTL + SECOND / 2, true),
             Health::Dies => {
                 self.executor.kill(FIRST_CLIENT + client);
-                self.background(async move |sim| sim.state().faults.cut_off.remove(&client));
+                self.state().faults.dying.insert(client);
+                self.background(async move |sim| {
+                    sim.state().faults.cut_off.remove(&client);
+                    sim.state().faults.dying.remove(&client);
+                });
             }
         }
     }

@@ -41,6 +41,7 @@ pub const FATAL_ENDINGS: &[Ending] = &[DIES_LOCKING, DIES_LOCKED, DIES_COMMITTED
 /// Counts the timestamps that an undisturbed commit takes before its commit timestamp, on a cluster of its own.
 pub fn count_spare_timestamps(solution: Solution) -> usize {
     let count = Sim::run(&mut World::new(0, 0, None), solution, Inputs::plain(), async |sim: &Sim| {
+        sim.state().audits = false;
         let txn = sim.begin_writer(VICTIM, CONTESTED).await;
         let (start_ts, outcome) = (txn.start_ts, txn.commit().await);
         Ok(sim.state().record(start_ts).timestamps.iter().position(|&ts| outcome == Outcome::Committed(ts)))

@@ -43,6 +43,7 @@ impl State {
             let (shards, clock) = (self.shards.len(), self.inputs.clock / MILLISECOND);
             lines.push(format!("the run has random inputs: {shards} shards, and a clock that starts at {clock} ms"));
         }
+        lines.extend(self.inputs.size.describe().map(|how| format!("the run is large: {how}")));
         lines.extend(self.timeline());
         Broken { details: Vec::from_iter(lines.iter().map(|line| abridge(line))).join("\n"), ..broken }
     }
@@ -127,5 +128,6 @@ fn abridge(line: &str) -> String {
         all if all.len() > 2 * kept + 8 => all[..kept].iter().chain(&['…']).chain(&all[all.len() - kept..]).collect(),
         _ => text.to_owned(),
     };
+    let line = line.replace('\n', " ");
     shorten(&String::from_iter(line.split_inclusive([' ', '=', '(']).map(|word| shorten(word, 16))), 130)
 }

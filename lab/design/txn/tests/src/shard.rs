@@ -12,7 +12,7 @@ use txn_interface::{Batch, Bytes, ShardId, Timestamp};
 
 use crate::executor::Slot;
 use crate::link::{Call, Envelope, traced};
-use crate::mishap::{Crash, count_down};
+use crate::mishap::{Crash, DOWNTIME, count_down};
 use crate::report::Entry;
 use crate::sim::{Event, Sim, State};
 use crate::solution::AnyServer;
@@ -73,10 +73,11 @@ impl State {
         let changes = batch.iter().map(|(key, value)| (if value.is_some() { "put" } else { "remove" }, key));
         let what = traced(format_args!("has written: {:?}", Vec::from_iter(changes)));
         for (key, value) in batch {
-            match value {
+            let previous = match value.clone() {
                 Some(value) => self.shard(shard).entries.insert(key, value),
                 None => self.shard(shard).entries.remove(&key),
             };
+            self.engine_changes += u64::from(previous != value);
         }
         self.world.begin("write", shard, 0, vec![("what", what.into())]);
     }
@@ -132,7 +133,7 @@ impl Sim {
             state.apply(shard, batch);
         }
         match crash {
-            Some(_) => state.world.crash(shard, Some(100 * MILLISECOND)),
+            Some(_) => state.world.crash(shard, Some(DOWNTIME)),
             None => done.fill(()),
         }
     }

@@ -10,7 +10,9 @@ use std::rc::Rc;
 
 use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::sim_kit::network::NodeId;
+use design_harness::sim_kit::panics::capture;
 use design_harness::sim_kit::rng::SeededRng;
+use design_harness::sim_kit::verdict::FailureKind;
 use design_harness::{Broken, Checked, FIRST_CLIENT, SECOND, Step, World};
 use txn_interface::{Bytes, ShardId, Timestamp};
 
@@ -21,6 +23,7 @@ use crate::link::Envelope;
 use crate::mishap::Faults;
 use crate::report::{Entry, Subject};
 use crate::shard::Shard;
+use crate::size::{Size, WIDE_COMMITS};
 use crate::solution::Solution;
 
 /// The number of a client, from 1.
@@ -75,6 +78,14 @@ pub(crate) struct State {
     /// What the servers have read since the last event.
     pub bytes_in_step: usize,
     pub entries_in_step: usize,
+    /// How often an entry of an engine has changed.
+    pub engine_changes: u64,
+    /// How many more commits [`Sim::widen`] fills up.
+    pub wide_commits: usize,
+    /// Whether the audit follows the scenario.
+    pub audits: bool,
+    /// The report of each rule that the run has broken and continued past.
+    pub tolerated: BTreeMap<&'static str, String>,
     serial: u64,
     broken: Option<Broken>,
 }
@@ -102,6 +113,31 @@ impl State {
     /// Ends the run with this failure, unless there is an earlier one.
     pub fn fail(&mut self, broken: Broken) {
         self.broken.get_or_insert(broken);
+    }
+
+    /// Records a breach of `rule`, after which the run continues.
+    pub fn tolerate(&mut self, rule: &'static str, broken: Broken) {
+        if !self.tolerated.contains_key(rule) {
+            let broken = self.explain(broken).rule(rule);
+            self.tolerated.insert(rule, broken.details.clone());
+            self.world.record(broken);
+        }
+        self.subject = Subject::default();
+    }
+
+    /// The report of a run that `broken` has ended. A stall or a panic must not hide a wrong read before it.
+    fn conclude(&mut self, mut broken: Broken) -> Broken {
+        // A replay ends at a recorded breach.
+        if self.tolerated.values().any(|details| *details == broken.details) {
+            return broken;
+        }
+        if broken.kind != FailureKind::Safety {
+            broken = self.check_reads().err().unwrap_or(broken);
+        }
+        if broken.id == "STEPS" {
+            broken = Broken::resource("STEPS", format!("{}\n{}", broken.details, self.describe_waits())).rule("txn-24");
+        }
+        if broken.id == "PANIC" { broken } else { self.explain(broken) }
     }
 }
 
@@ -131,9 +167,13 @@ impl Sim {
         sim.state().world.after(SECOND, Event::Watchdog);
         let main = sim.background(async move |sim| {
             let value = scenario(&sim).await?;
-            sim.audit().await.map(|()| value)
+            if sim.state().audits {
+                sim.audit().await?;
+            }
+            Ok(value)
         });
-        let result = sim.drive(&main).map_err(|broken| sim.state().explain(broken));
+        let result = capture(|| sim.drive(&main)).unwrap_or_else(|message| Err(Broken::contract("PANIC", message)));
+        let result = result.map_err(|broken| sim.state().conclude(broken));
         // Tasks and servers hold handles to the state that holds them.
         sim.executor.drop_tasks(|_| true);
         sim.inputs.ranges.iter().for_each(|&(shard, _)| sim.stop_server(shard));
@@ -159,6 +199,10 @@ impl Sim {
             costs: Costs::default(),
             bytes_in_step: 0,
             entries_in_step: 0,
+            engine_changes: 0,
+            wide_commits: if inputs.size == Size::Wide { WIDE_COMMITS } else { 0 },
+            audits: true,
+            tolerated: BTreeMap::new(),
             serial: 0,
             broken: None,
         };
@@ -182,7 +226,10 @@ impl Sim {
                 Step::Event(Event::Arrival(envelope)) => self.receive(envelope),
                 Step::Event(Event::CallTimeout(envelope)) => self.time_out(&envelope),
                 Step::Event(Event::Written { shard, write, done }) => self.complete_write(shard, write, &done),
-                Step::Event(Event::Watchdog) => self.check_progress()?,
+                Step::Event(Event::Watchdog) => {
+                    self.state().world.after(SECOND, Event::Watchdog);
+                    self.state().check_progress()?;
+                }
                 Step::Crash(shard) => {
                     self.state().log(Entry::Fault(format!("shard {shard} crashes"), None));
                     self.stop_server(shard);
@@ -190,20 +237,6 @@ impl Sim {
                 Step::Restart(shard) => self.start_server(shard),
             }
         }
-    }
-
-    fn check_progress(&self) -> Checked {
-        let mut state = self.state();
-        state.world.after(SECOND, Event::Watchdog);
-        let is_overdue = |operation: &&Operation| state.now() > operation.counted_from(&state.faults) + PATIENCE;
-        let Some(overdue) = state.operations.values().find(is_overdue) else { return Ok(()) };
-        let mut lines = vec![format!("{} did not return within {} s", overdue.what, PATIENCE / SECOND)];
-        for (start_ts, operation) in &state.operations {
-            lines.push(format!("client {} waits in {} since {}", operation.client, operation.what, operation.since));
-            lines.extend(state.records[start_ts].calls.iter().map(|call| format!("  {}", call.describe())));
-        }
-        lines.extend(state.shards.iter().filter_map(|(id, shard)| shard.describe_unanswered(*id)));
-        Err(Broken::stuck("X-PROGRESS", lines.join("\n")))
     }
 
     pub(crate) fn state(&self) -> RefMut<'_, State> {

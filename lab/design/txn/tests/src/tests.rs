@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use design_harness::{Checked, MILLISECOND, World};
+use design_harness::{Broken, Checked, MILLISECOND, World};
 use my_txn::{MyServer, MyTransaction};
 use txn_interface::{Engine, Server};
 
 use crate::inputs::Inputs;
 use crate::interrupted::OTHER;
 use crate::mishap::{Health, Mishap, TTL, Transit};
-use crate::races::{CONTESTED, DIES_COMMITTED, DIES_LOCKING, STALLS_COMMITTED};
+use crate::races::{CONTESTED, DIES_COMMITTED, DIES_LOCKED, DIES_LOCKING, STALLS_COMMITTED};
 use crate::scenarios::m4::ALL_MISHAPS;
 use crate::workload::{PLAIN_KEYS, Workload};
 use crate::{Sim, Solution};
@@ -22,6 +22,7 @@ const IGNORES_THE_TTL: u8 = 1;
 const HIDES_LOCKS_FROM_GC: u8 = 2;
 /// A status check of transaction 10 removes the lock of transaction 20.
 const REMOVES_ANOTHER_LOCK: u8 = 3;
+const KEEPS_LOCKS: u8 = 4;
 
 struct Faulty<const BUG: u8>(MyServer);
 
@@ -40,6 +41,7 @@ impl<const BUG: u8> Server for Faulty<BUG> {
             (REMOVES_ANOTHER_LOCK, Request::CheckStatus { primary, start_ts: 10, .. }) => {
                 self.0.handle(Request::Rollback { keys: vec![primary.clone()], start_ts: 20 }).await;
             }
+            (KEEPS_LOCKS, Request::Rollback { .. }) => return Response::Done,
             _ => {}
         }
         match (BUG, self.0.handle(request).await) {
@@ -89,7 +91,8 @@ fn a_report_of_a_needless_abort_shows_who_rolled_the_writer_back() {
         let commit = sim.prepare_victim().await?.must_commit("it had no rival");
         let (_, result) = sim.interrupt(0, Mishap(Transit::Normal, Health::Stalls(TTL / 2)), commit).await;
         sim.read(OTHER, &[b"q"]).await;
-        result.wait().await.expect("the victim lives")
+        result.wait().await.expect("the victim lives")?;
+        Err(Broken::contract("X-COMMITS", sim.state().tolerated["txn-22"].clone()))
     });
     assert_in_order(&report, &["client 1 stalls", "* txn 40", "expired: false } -> RolledBack", "Commit {"]);
 }
@@ -119,4 +122,23 @@ fn a_report_of_a_long_run_with_random_inputs_is_short() {
         assert_in_order(&report, &["random inputs", "CheckStatus", "-> RolledBack"]);
         assert!(report.lines().count() < 50 && report.lines().all(|line| line.chars().count() < 270), "{report}");
     }
+}
+
+#[test]
+fn a_report_of_a_stall_shows_the_exchange_that_repeats() {
+    let report =
+        report::<KEEPS_LOCKS>(Inputs::plain(), async |sim: &Sim| sim.leave_locks(CONTESTED, DIES_LOCKED).await);
+    assert_in_order(&report, &["txn-24", "repeats without progress: ", "Rollback {"]);
+    let calls = report.split_once("progress: ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    assert!(calls.is_some_and(|calls| calls < 2_000), "{report}");
+}
+
+#[test]
+fn a_stall_hides_no_wrong_read_before_it() {
+    let report = report::<DENIES_COMMITS>(Inputs::plain(), async |sim: &Sim| {
+        sim.leave_locks(CONTESTED, DIES_COMMITTED).await?;
+        sim.read(OTHER, CONTESTED).await;
+        Err(Broken::stuck("X-PROGRESS", "a stall"))
+    });
+    assert_in_order(&report, &["misses a write of the same transaction"]);
 }

@@ -8,6 +8,7 @@ use txn_interface::{Outcome, join_all};
 use crate::client::{Key, Txn};
 use crate::mishap::{Mishap, Trouble};
 use crate::sim::{ClientId, PATIENCE, Sim};
+use crate::size::Size;
 
 /// Three keys on each shard.
 pub const PLAIN_KEYS: &[Key] = &[b"a", b"b", b"c", b"h", b"i", b"j", b"p", b"q", b"r"];
@@ -89,7 +90,7 @@ pub fn pick<T: Copy>(rng: &mut SeededRng, items: &[T]) -> T {
 #[derive(Clone, Copy)]
 pub struct Workload {
     pub clients: u64,
-    /// The transactions of each client.
+    /// The transactions of each client. A large run has a third of them.
     pub transactions: u64,
     pub keys: &'static [Key],
     /// Transactions begin shortly after a multiple of this time, so that they collide.
@@ -105,7 +106,8 @@ impl Workload {
 
     async fn run_client(self, sim: &Sim, client: ClientId) {
         let mut rng = sim.rng(&format!("client {client}"));
-        for number in 1..=self.transactions {
+        let transactions = if sim.inputs.size == Size::Small { self.transactions } else { self.transactions / 3 };
+        for number in 1..=transactions {
             let actions = self.draw_actions(&mut rng);
             let mishap = rng.chance(200).then(|| rng.pick(self.mishaps).copied()).flatten();
             let (position, commits) = (rng.below(12), rng.chance(950));
@@ -172,7 +174,8 @@ impl Sim {
             }
             if self.now() > since + 3 * PATIENCE {
                 let what = format!("client {client} retried a write for 60 s in vain, last as transaction {start_ts}");
-                return Err(Broken::stuck("X-PROGRESS", self.state().blame("X-PROGRESS", start_ts, what).details));
+                let details = self.state().blame("X-PROGRESS", start_ts, what).details;
+                return Err(Broken::stuck("X-PROGRESS", details).rule(self.state().rule_of_stall("txn-25")));
             }
             let jitter = self.state().rng.below(pause);
             self.sleep(pause / 2 + jitter).await;
@@ -180,13 +183,15 @@ impl Sim {
         }
     }
 
-    /// Fails the test if `work` takes more than half a second.
-    pub(crate) async fn promptly<T>(&self, what: &str, work: impl Future<Output = T>) -> Checked<T> {
+    /// Records a breach of `rule` if `work` takes more than half a second.
+    pub(crate) async fn promptly<T>(&self, rule: &'static str, what: &str, work: impl Future<Output = T>) -> T {
         let since = self.now();
         let result = work.await;
-        match (self.now() - since) / MILLISECOND {
-            0..=500 => Ok(result),
-            taken => Err(Broken::stuck("X-PROMPT", format!("{what} took {taken} ms; the limit is 500 ms"))),
+        let taken = (self.now() - since) / MILLISECOND;
+        if taken > 500 && !self.inputs.size.has_many_keys() {
+            let details = format!("{what} took {taken} ms; the limit is 500 ms");
+            self.state().tolerate(rule, Broken::stuck("X-PROMPT", details));
         }
+        result
     }
 }

@@ -38,8 +38,8 @@ pub fn first_committer_wins(test: &Graded) -> ExitCode {
             winner.must_commit("it was the first to call commit").await?;
             // The audit fails the test if the loser commits too.
             loser.commit().await;
-            sim.promptly("reading the keys of an aborted transaction", sim.read(3, PLAIN_KEYS)).await?;
-            sim.promptly("writing the keys of an aborted transaction", sim.load(3, PLAIN_KEYS)).await??;
+            sim.promptly("txn-23", "reading the keys of an aborted transaction", sim.read(3, PLAIN_KEYS)).await;
+            sim.promptly("txn-23", "writing the keys of an aborted transaction", sim.load(3, PLAIN_KEYS)).await?;
         }
         Ok(())
     })
@@ -74,7 +74,8 @@ pub fn every_write_conflicts(test: &Graded) -> ExitCode {
             return Ok(());
         }
         let keys = Vec::from_iter(others.iter().rev().step_by(12));
-        sim.promptly("reading nine keys of an aborted transaction", sim.read(1, &keys)).await
+        sim.promptly("txn-23", "reading nine keys of an aborted transaction", sim.read(1, &keys)).await;
+        Ok(())
     })
 }
 

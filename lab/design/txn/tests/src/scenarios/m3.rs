@@ -44,6 +44,8 @@ pub fn a_stalled_writer_stays_atomic(test: &Graded) -> ExitCode {
 pub fn readers_spare_a_live_writer(test: &Graded) -> ExitCode {
     let variants = [(0, TTL / 2), (2 * TTL, TTL / 2), (YEAR, TTL / 2), (0, TTL - 100 * MILLISECOND)];
     test.with_random_inputs(6).each_case(&variants, async |sim: &Sim, n, (idle, stall)| {
+        // A commit of many keys may need the rest of the TTL for itself.
+        let stall = if sim.inputs.size.has_many_keys() { TTL / 2 } else { stall };
         let mishap = Mishap(Normal, Stalls(stall));
         if stall > TTL / 2 {
             // A writer may give up by itself after so long. Readers are to blame only if it commits without them.
@@ -55,7 +57,8 @@ pub fn readers_spare_a_live_writer(test: &Graded) -> ExitCode {
         }
         let txn = sim.prepare_victim().await?;
         sim.state().clock_offset += idle;
-        let commit = txn.must_commit("it stalled for less than the TTL, and only readers ran beside it");
+        let rule = if stall > TTL / 2 { "txn-29" } else { "txn-30" };
+        let commit = txn.must_commit_by(rule, "it stalled for less than the TTL, and only readers ran beside it");
         let (struck, result) = sim.interrupt(n, mishap, commit).await;
         sim.read_each_key().await;
         result.wait().await.expect("the victim lives")?;
@@ -67,12 +70,12 @@ pub fn a_dead_writer_delays_no_bystander(test: &Graded) -> ExitCode {
     test.each_case(DEATHS, async |sim: &Sim, n, death| {
         let mut older = sim.begin(OTHER).await;
         let (struck, _) = sim.interrupt(n, death, sim.prepare_victim().await?.commit()).await;
-        sim.promptly("a get by a transaction that started before the dead one", older.get_all(KEYS)).await?;
-        sim.promptly("a scan by a transaction that started before the dead one", older.scan_all()).await?;
-        sim.promptly("a commit of keys that the dead client did not write", sim.load(OTHER, &[b"c", b"p"])).await??;
+        sim.promptly("txn-31", "a get by a transaction older than the dead one", older.get_all(KEYS)).await;
+        sim.promptly("txn-31", "a scan by a transaction older than the dead one", older.scan_all()).await;
+        sim.promptly("txn-31", "a commit of keys apart from the dead client's", sim.load(OTHER, &[b"c", b"p"])).await?;
         let mut newer = sim.begin(OTHER).await;
-        sim.promptly("a get of keys that the dead client did not write", newer.get_all(&[b"c", b"p"])).await?;
-        sim.promptly("a scan of a range that the dead client did not write", newer.scan(b"c", Some(b"h"), 9)).await?;
+        sim.promptly("txn-31", "a get of keys apart from the dead client's", newer.get_all(&[b"c", b"p"])).await;
+        sim.promptly("txn-31", "a scan of a range apart from the dead client's", newer.scan(b"c", Some(b"h"), 9)).await;
         Ok(struck)
     })
 }

@@ -10,9 +10,10 @@ use super::m3::visit_after;
 use crate::inputs::MAX_WRITES;
 use crate::interrupted::{KEYS, OTHER, VICTIM, pairs, visits};
 use crate::mishap::Health::{Dies, Runs, Stalls, StallsUntilWrite};
-use crate::mishap::Transit::{AllLost, Delayed, LinkLost, Lost, Normal, Repeated};
+use crate::mishap::Transit::{AllLost, Delayed, LinkLost, Lost, Normal, Repeated, ShardCrashes};
 use crate::mishap::{Crash, Mishap, TTL, Trouble};
 use crate::races::{self, CONTESTED, Command, DIES_COMMITTED, DIES_LOCKED, Ending, FATAL_ENDINGS, STALLS_COMMITTED};
+use crate::size::{Size, WITHOUT_DEATHS};
 use crate::workload::{PLAIN_KEYS, SIMILAR_KEYS, Workload, pick};
 use crate::{Graded, Sim};
 
@@ -29,21 +30,25 @@ pub const ALL_MISHAPS: &[Mishap] = &[
 pub(crate) const SINGLE_FAULTS: &[Trouble] = &[
     Trouble::Message(Mishap(Lost, Runs)),
     Trouble::Message(Mishap(Delayed(SECOND), Runs)),
+    Trouble::Message(Mishap(Repeated(0), Runs)),
+    Trouble::Message(Mishap(ShardCrashes, Runs)),
     Trouble::Crash(Crash::BeforeWrite),
     Trouble::Crash(Crash::AfterWrite),
 ];
 
 pub fn one_bad_message_aborts_nothing(test: &Graded) -> ExitCode {
-    let transits = [Lost, Delayed(SECOND), Repeated(0), Repeated(5 * MILLISECOND), Repeated(SECOND)];
+    let transits = [Lost, Delayed(SECOND), Repeated(0), Repeated(5 * MILLISECOND), Repeated(SECOND), ShardCrashes];
+    let test = test.with_faults(transits.len());
     test.each_case(&pairs(&transits, &[false, true]), async |sim: &Sim, n, (transit, with_readers)| {
-        let commit = sim.prepare_victim().await?.must_commit("only one message went wrong, and it had no rival");
+        let commit =
+            sim.prepare_victim().await?.must_commit_by("txn-33", "only one message went wrong, and it had no rival");
         let (struck, result) = sim.interrupt(n, Mishap(transit, Runs), commit).await;
         if with_readers {
             sim.read_each_key().await;
         }
         result.wait().await.expect("the victim lives")?;
         let next = sim.begin_writer(OTHER, KEYS).await;
-        next.must_commit("only one message went wrong, and the writer before it had returned").await?;
+        next.must_commit_by("txn-33", "only one message went wrong, and the writer before it had returned").await?;
         sim.sleep(2 * SECOND).await;
         Ok(struck)
     })
@@ -83,7 +88,7 @@ pub fn a_rollback_is_final(test: &Graded) -> ExitCode {
 }
 
 pub fn a_resolver_survives_any_one_fault(test: &Graded) -> ExitCode {
-    races::interrupt_a_resolver(test, SINGLE_FAULTS)
+    races::interrupt_a_resolver(&test.with_faults(SINGLE_FAULTS.len()), SINGLE_FAULTS)
 }
 
 /// The commit has to roll back after a conflict, or to resolve a dead writer's locks first.
@@ -103,7 +108,7 @@ pub fn a_hindered_commit_is_honest(test: &Graded) -> ExitCode {
         result.wait().await;
         sim.sleep(TTL).await;
         // A commit that aborts need not write.
-        Ok(struck || n == 0 && matches!(trouble, Trouble::AfterTimestamp(_)))
+        Ok(struck || n == 0)
     })
 }
 
@@ -123,10 +128,10 @@ pub fn locks_and_outcomes_survive_restarts(test: &Graded) -> ExitCode {
 pub fn a_large_commit_is_atomic(test: &Graded) -> ExitCode {
     let stalls = Mishap(Lost, Stalls(2 * TTL));
     let troubles = [Trouble::Message(stalls), Trouble::Crash(Crash::AfterWrite), Trouble::AfterTimestamp(stalls)];
-    test.with_random_inputs(1).each_case(&troubles, async |sim: &Sim, n, trouble| {
+    test.with_random_inputs(1).with_sizes(&[Size::Long]).each_case(&troubles, async |sim: &Sim, n, trouble| {
         let keys = Vec::from_iter((0..MAX_WRITES).map(|number| sim.inputs.numbered_key(CONTESTED[number % 2], number)));
         // The steps grow, because a design may send a request for each key. The last series hits its commit point.
-        let position = n + n.saturating_sub(12).pow(3);
+        let position = if sim.inputs.size == Size::Small { n + n.saturating_sub(12).pow(3) } else { n };
         let commit = sim.begin_writer(VICTIM, &keys).await.commit();
         let (struck, result) = sim.interrupt_client(VICTIM, position, trouble, commit).await;
         sim.sleep(TTL).await;
@@ -168,10 +173,10 @@ pub fn a_cut_off_client_is_honest(test: &Graded) -> ExitCode {
 
 pub fn survives_a_crash_at_every_write(test: &Graded) -> ExitCode {
     let variants = pairs(&[Crash::BeforeWrite, Crash::AfterWrite], &[false, true]);
-    test.each_case(&variants, async |sim: &Sim, n, (crash, with_readers)| {
+    test.with_faults(2).each_case(&variants, async |sim: &Sim, n, (crash, with_readers)| {
         let txn = sim.prepare_victim().await?;
         sim.aim(VICTIM, n, Trouble::Crash(crash));
-        let commit = txn.must_commit("one server was down for only 100 ms, and it had no rival");
+        let commit = txn.must_commit_by("txn-33", "one server was down for only 100 ms, and it had no rival");
         let result = sim.on_client(VICTIM, async move |_| commit.await);
         if with_readers {
             sim.sleep(150 * MILLISECOND).await;
@@ -184,7 +189,7 @@ pub fn survives_a_crash_at_every_write(test: &Graded) -> ExitCode {
 }
 
 pub fn needs_only_the_shards_of_its_keys(test: &Graded) -> ExitCode {
-    test.plain().each_seed(async |sim: &Sim| {
+    test.plain().with_sizes(WITHOUT_DEATHS).each_seed(async |sim: &Sim| {
         sim.load(1, PLAIN_KEYS).await?;
         for (keys, (up, range)) in PLAIN_KEYS.chunks(3).zip(sim.inputs.ranges.iter()) {
             sim.sleep(SECOND).await;
@@ -194,7 +199,7 @@ pub fn needs_only_the_shards_of_its_keys(test: &Graded) -> ExitCode {
             txn.scan(&range.start, range.end.as_deref(), 10).await;
             keys.iter().for_each(|key| txn.put(key));
             txn.delete(keys[1]);
-            txn.must_commit(&format!("all its keys are in {range:?}, and shard {up} was up")).await?;
+            txn.must_commit_by("txn-38", &format!("all its keys are in {range:?}, and shard {up} was up")).await?;
             sim.heal();
         }
         Ok(())
@@ -204,10 +209,11 @@ pub fn needs_only_the_shards_of_its_keys(test: &Graded) -> ExitCode {
 pub fn random_faults(test: &Graded) -> ExitCode {
     test.each_seed(async |sim: &Sim| {
         let keys = pick(&mut sim.rng("keys"), &[PLAIN_KEYS, SIMILAR_KEYS]);
+        let end = sim.now() + 20 * SECOND;
         sim.start_random_faults(20 * SECOND);
         let period = 200 * MILLISECOND;
         Workload { clients: 6, transactions: 40, keys, period, mishaps: ALL_MISHAPS }.run(sim).await;
-        sim.sleep((20 * SECOND).saturating_sub(sim.now()) + 3 * TTL).await;
+        sim.sleep(end.saturating_sub(sim.now()) + 3 * TTL).await;
         sim.overwrite(1, keys).await
     })
 }

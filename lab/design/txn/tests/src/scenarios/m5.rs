@@ -11,8 +11,8 @@ use crate::client::Record;
 use crate::collection::COLLECTOR;
 use crate::inputs::{MAX_LENGTH, MAX_WRITES};
 use crate::interrupted::{KEYS, OTHER, VICTIM, pairs};
-use crate::mishap::Health::Stalls;
-use crate::mishap::Transit::Lost;
+use crate::mishap::Health::{Runs, Stalls};
+use crate::mishap::Transit::{Lost, Repeated};
 use crate::mishap::{Crash, Mishap, TTL, Trouble};
 use crate::races::{COMMANDS, CONTESTED, Command, DEAD_WRITER, DIES_COMMITTED, DIES_LOCKED, FATAL_ENDINGS};
 use crate::workload::{Action, PLAIN_KEYS, SIMILAR_KEYS, Workload};
@@ -46,7 +46,7 @@ pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
             remover.must_commit("it was the only writer").await?;
         }
         sim.collect_up_to_now().await;
-        sim.check_space(fresh)?;
+        sim.check_space(fresh);
         // This garbage sorts after many live keys, and is too young for the first collection that meets it.
         for keys in Vec::from_iter((0..1_100).map(|number| format!("a{number}"))).chunks(MAX_WRITES) {
             sim.load(1, keys).await?;
@@ -59,7 +59,8 @@ pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
         }
         sim.collect_garbage(COLLECTOR, safe_point).await;
         sim.collect_up_to_now().await;
-        sim.check_space(fresh)
+        sim.check_space(fresh);
+        Ok(())
     })
 }
 
@@ -132,7 +133,8 @@ pub fn keeps_the_outcome_of_a_dead_writer(test: &Graded) -> ExitCode {
 pub fn finishes_despite_a_fault(test: &Graded) -> ExitCode {
     let troubles = Vec::from_iter(SINGLE_FAULTS.iter().copied().map(Some).chain([None]));
     let variants = pairs(&troubles, &pairs(FATAL_ENDINGS, CONTESTED));
-    test.with_random_inputs(3).each_case(&variants, async |sim: &Sim, n, (trouble, (ending, removed))| {
+    let test = test.with_random_inputs(3).with_faults(troubles.len());
+    test.each_case(&variants, async |sim: &Sim, n, (trouble, (ending, removed))| {
         let fresh = sim.fresh_size(KEYS).await?;
         for length in [MAX_LENGTH, MAX_LENGTH, 0] {
             let mut txn = sim.begin(1).await;
@@ -150,14 +152,16 @@ pub fn finishes_despite_a_fault(test: &Graded) -> ExitCode {
             None => shard.into_iter().for_each(|&(shard, _)| sim.start_outage(shard)),
         }
         sim.collect_garbage(COLLECTOR, safe_point).await;
-        sim.check_space(fresh)?;
+        sim.check_space(fresh);
         Ok(if trouble.is_some() { sim.disarm(COLLECTOR) } else { shard.is_some() })
     })
 }
 
 /// Each command runs on an existing, a deleted, a locked and a new key, at each step of a collection.
 pub fn races_with_every_command(test: &Graded) -> ExitCode {
-    let troubles = [&[Trouble::SlowWrite(100 * MILLISECOND)], &SINGLE_FAULTS[1..]].concat();
+    const LATE: u64 = 5 * SECOND;
+    let late_copy = Trouble::Message(Mishap(Repeated(LATE), Runs));
+    let troubles = [&[Trouble::SlowWrite(100 * MILLISECOND), late_copy], &SINGLE_FAULTS[1..]].concat();
     test.with_random_inputs(4).each_case(&pairs(&troubles, COMMANDS), async |sim: &Sim, n, (trouble, command)| {
         sim.audit_space().await?;
         sim.load(1, KEYS).await?;
@@ -172,6 +176,12 @@ pub fn races_with_every_command(test: &Graded) -> ExitCode {
         collection.wait().await;
         sim.sleep(SECOND).await;
         reader.scan_all().await;
+        if matches!(trouble, Trouble::Message(Mishap(Repeated(LATE), _))) {
+            // The copy arrives after the next collection.
+            drop(reader);
+            sim.collect_up_to_now().await;
+            sim.sleep(LATE).await;
+        }
         Ok(struck)
     })
 }
@@ -192,7 +202,7 @@ pub fn spares_a_commit_in_progress(test: &Graded) -> ExitCode {
             sim.read(OTHER, CONTESTED).await;
             interrupted
         } else {
-            let commit = txn.must_commit("only one message was lost, and only a collection ran beside it");
+            let commit = txn.must_commit_by("txn-33", "only one message was lost, and only a collection ran beside it");
             sim.interrupt_client(VICTIM, n, SINGLE_FAULTS[0], commit).await
         };
         sim.collect_garbage(COLLECTOR, safe_point).await;
@@ -217,7 +227,10 @@ pub fn collects_many_locks(test: &Graded) -> ExitCode {
         sim.collect_up_to_now().await;
         // If none of them has committed, nothing of them may remain.
         let has_committed = |record: &Record| record.client == DEAD_WRITER && record.outcome != Some(Outcome::Aborted);
-        if sim.state().records.values().any(has_committed) { Ok(()) } else { sim.check_space(fresh) }
+        if !sim.state().records.values().any(has_committed) {
+            sim.check_space(fresh);
+        }
+        Ok(())
     })
 }
 
