@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
-use design_harness::FIRST_CLIENT;
+use design_harness::{FIRST_CLIENT, MILLISECOND};
 use txn_interface::host::{Link, Packet, Task};
 use txn_interface::{CALL_TIMEOUT, KeyRange, ShardId, Timeout, Timestamp};
 
@@ -95,6 +95,20 @@ impl Sim {
                     sim.transmit(envelope);
                 });
             }
+        }
+    }
+
+    /// Delivers a late copy of each request of the client that has written. The oldest comes last, so none repairs it.
+    pub(crate) async fn repeat_requests(&self, client: ClientId) {
+        let calls = Vec::from_iter(self.state().journal.iter().rev().filter_map(|(_, entry)| match entry {
+            Entry::Handled { call, wrote: true, .. } if call.client == client => Some(call.clone()),
+            _ => None,
+        }));
+        for call in calls {
+            self.state().faults.occurred = true;
+            self.state().log(Entry::Fault("a late copy of the request arrives".to_owned(), Some(call.clone())));
+            self.transmit(Envelope { call, response: None });
+            self.sleep(5 * MILLISECOND).await;
         }
     }
 

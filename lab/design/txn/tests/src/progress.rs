@@ -1,6 +1,6 @@
 //! Detects operations that do not return, and exchanges that repeat without progress.
 //!
-//! Polling a lock without a pause is legal, so a repeating exchange is only slowed down. If it never ends, its operation
+//! Polling a lock without a pause is legal, so a repeating exchange is only slowed down. If it never ends, the run
 //! then reaches the time limit in few steps.
 
 use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND};

@@ -31,7 +31,7 @@ struct Series {
     positions: OnceCell<Vec<u64>>,
 }
 
-/// All positions below `count` if they are few. Otherwise the first and last, where the phases change, and some between.
+/// All positions below `count` if they are few. Otherwise the first and last, where phases change, and some between.
 fn choose_positions(count: u64, rng: &mut SeededRng) -> Vec<u64> {
     let mut positions = match count {
         // A scenario that aims nothing takes the position for one of the three shards.

@@ -12,7 +12,7 @@ use crate::mishap::{Health, Mishap, TTL, Transit};
 use crate::races::{CONTESTED, DIES_COMMITTED, DIES_LOCKED, DIES_LOCKING, STALLS_COMMITTED};
 use crate::scenarios::m4::ALL_MISHAPS;
 use crate::workload::{PLAIN_KEYS, Workload};
-use crate::{Sim, Solution};
+use crate::{Sim, Solution, basic};
 
 type Request = <MyServer as Server>::Request;
 type Response = <MyServer as Server>::Response;
@@ -23,6 +23,7 @@ const HIDES_LOCKS_FROM_GC: u8 = 2;
 /// A status check of transaction 10 removes the lock of transaction 20.
 const REMOVES_ANOTHER_LOCK: u8 = 3;
 const KEEPS_LOCKS: u8 = 4;
+const DOES_NOTHING: u8 = 5;
 
 struct Faulty<const BUG: u8>(MyServer);
 
@@ -42,6 +43,9 @@ impl<const BUG: u8> Server for Faulty<BUG> {
                 self.0.handle(Request::Rollback { keys: vec![primary.clone()], start_ts: 20 }).await;
             }
             (KEEPS_LOCKS, Request::Rollback { .. }) => return Response::Done,
+            (DOES_NOTHING, Request::Read { .. }) => return Response::Pairs(Vec::new()),
+            (DOES_NOTHING, Request::ScanLocks { .. }) => {}
+            (DOES_NOTHING, _) => return Response::Done,
             _ => {}
         }
         match (BUG, self.0.handle(request).await) {
@@ -141,4 +145,21 @@ fn a_stall_hides_no_wrong_read_before_it() {
         Err(Broken::stuck("X-PROGRESS", "a stall"))
     });
     assert_in_order(&report, &["misses a write of the same transaction"]);
+}
+
+#[test]
+fn the_basic_run_of_a_missing_milestone_fails() {
+    let failures = [
+        ("m1", "was read instead of"),
+        ("m2", "both committed"),
+        ("m3", "was read instead of"),
+        ("m4", "both committed"),
+        ("m5", "freed none"),
+    ];
+    for (milestone, failure) in failures {
+        let report = report::<DOES_NOTHING>(Inputs::plain(), async move |sim: &Sim| basic::run(sim, milestone).await);
+        assert_in_order(&report, &[failure]);
+    }
+    let report = report::<KEEPS_LOCKS>(Inputs::plain(), async |sim: &Sim| basic::run(sim, "m3").await);
+    assert_in_order(&report, &["did not return"]);
 }

@@ -6,7 +6,6 @@ use design_harness::efficiency::Figure;
 use design_harness::{Checked, MILLISECOND, SECOND};
 use txn_interface::join_all;
 
-use super::m3::visit_after;
 use crate::inputs::MAX_WRITES;
 use crate::interrupted::{KEYS, OTHER, VICTIM, pairs, visits};
 use crate::mishap::Health::{Dies, Runs, Stalls, StallsUntilWrite};
@@ -54,11 +53,26 @@ pub fn one_bad_message_aborts_nothing(test: &Graded) -> ExitCode {
     })
 }
 
-/// A request arrives, or is retried, after another client has given the victim up.
+/// A request arrives, or is retried, after another client has given the victim up. Or copies of all requests of a dead
+/// victim arrive, before and after the visit.
 pub fn late_requests_revive_nothing(test: &Graded) -> ExitCode {
     let late = TTL + 3 * SECOND / 2;
     let mishaps = [Mishap(Lost, Stalls(2 * TTL)), Mishap(Delayed(late), Stalls(2 * TTL)), Mishap(Delayed(late), Dies)];
-    visit_after(test, &mishaps, &visits())
+    let variants = [pairs(&mishaps, &visits()), pairs(&[Mishap(AllLost, Dies)], &visits()[..6])].concat();
+    test.each_case(&variants, async |sim: &Sim, n, (mishap, visit)| {
+        let repeat = async || {
+            if mishap.0 == AllLost {
+                sim.repeat_requests(VICTIM).await;
+            }
+        };
+        let (struck, result) = sim.interrupt(n, mishap, sim.prepare_victim().await?.commit()).await;
+        repeat().await;
+        sim.visit(visit).await?;
+        result.wait().await;
+        repeat().await;
+        sim.read(OTHER, KEYS).await;
+        Ok(struck)
+    })
 }
 
 /// A copy of one of the victim's requests arrives while a later transaction is committing the same keys.
