@@ -27,6 +27,9 @@ impl Cluster<'_> {
     pub fn finish(&mut self, milestone: u32) -> Checked {
         self.occasions = None;
         self.check_replicas(milestone)?;
+        if self.is_oversized && milestone >= 3 {
+            self.check_leftovers()?;
+        }
         if milestone < 3 {
             let stores = self.stores();
             let leader = pick(&mut self.rng, &stores);
@@ -44,6 +47,20 @@ impl Cluster<'_> {
         self.phase("cuts the power of all stores, and reads every key once more");
         self.restart_all()?;
         self.scan_regions()?;
+        self.check_history()
+    }
+
+    /// Tells wasted space from wrong data: deletes each region's keys, and reads them on the stores that it has left.
+    fn check_leftovers(&mut self) -> Checked {
+        self.phase("checks whether the data that a store has left behind can reappear");
+        for region in self.own_regions() {
+            self.execute_all(Kind::Delete, &self.clients.workload.keys_in(&region))?;
+            for store in self.stores().into_iter().filter(|&store| region.peer_on(store).is_none()) {
+                self.change(region.id, Goal::Add(store))?;
+                self.change(region.id, Goal::Transfer(store))?;
+                self.execute(Kind::Scan, &region.start)?;
+            }
+        }
         self.check_history()
     }
 
@@ -114,11 +131,11 @@ impl Cluster<'_> {
         let attempts = self.clients.history.records().iter().zip(&self.clients.attempts);
         let writes = attempts.filter(|(record, it)| it.response == Some(Ok(())) && !record.operation.is_read_only());
         let mut written = writes.filter_map(|(_, attempt)| self.scheduler.regions.get(&attempt.region_id));
-        let lost = written.find(|region| region.peers.iter().all(|peer| peer.store == store));
+        let lost = written.find(|region| region.peer_on(store).is_some());
         let Some(region) = lost.filter(|_| self.machines[&store].store.is_none()) else { resume_unwind(panic) };
         let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         let details = format!(
-            "store {store} has the only copy of region {}, and `open` panics on what a crash has left: {:?}",
+            "store {store} has lost its copy of region {}, because `open` panics on what a crash has left:\n{:?}",
             region.id,
             message.unwrap_or_default()
         );

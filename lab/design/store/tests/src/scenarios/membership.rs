@@ -399,6 +399,12 @@ pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
         for (goal, &kind) in [Goal::Add(3), Goal::Remove(2), Goal::Remove(3)].into_iter().zip(WRITES) {
             cluster.change(1, goal)?;
             cluster.execute(kind, "e")?;
+            if cluster.size == Size::Keys && matches!(goal, Goal::Add(_)) {
+                cluster.phase("reads the new peer's data before it is removed again");
+                cluster.change(1, Goal::Transfer(3))?;
+                cluster.scan_regions()?;
+                cluster.change(1, Goal::Transfer(1))?;
+            }
         }
         cluster.await_space(3)
     })?;
