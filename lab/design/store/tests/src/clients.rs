@@ -138,6 +138,10 @@ impl Cluster<'_> {
         Err(self.stuck("D-PROGRESS", format!("no attempt of {job} succeeds")))
     }
 
+    pub fn refresh_routing_cache(&mut self) {
+        self.clients.clients[DIRECTED].regions = self.scheduler.regions.values().cloned().collect();
+    }
+
     /// Draws the arguments of an operation.
     pub fn draw(&mut self, kind: Kind, key: impl AsRef<[u8]>, region: &Region) -> Operation {
         self.clients.draw(DIRECTED, kind, Bytes::copy_from_slice(key.as_ref()), region)

@@ -261,7 +261,7 @@ impl<'a> Cluster<'a> {
         self.play(store)
     }
 
-    fn machine(&mut self, store: u64) -> &mut Machine {
+    pub fn machine(&mut self, store: u64) -> &mut Machine {
         self.machines.get_mut(&store).expect("the test created the store")
     }
 

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use store_interface::{Context, Engine, Envelope, Input, Mutation, Outbox, Refusal, Region, Reply, Store};
+use store_interface::{Context, Engine, Envelope, Epoch, Input, Mutation, Outbox, Refusal, Region, Reply, Store};
 
 use crate::size::BulkWrites;
 
@@ -78,6 +78,8 @@ pub struct Machine {
     pub bulk_writes: BulkWrites,
     /// How many requests have succeeded since the start.
     pub served: u64,
+    /// The epoch in each region's latest report since the start, and how many messages the cluster had sent by then.
+    pub reported: BTreeMap<u64, (Epoch, usize)>,
 }
 
 impl Machine {

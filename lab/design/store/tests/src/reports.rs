@@ -18,7 +18,7 @@ impl Scheduler {
     }
 
     /// The results that each request would have now.
-    fn outcomes(&self) -> impl Iterator<Item = Vec<Region>> {
+    pub fn outcomes(&self) -> impl Iterator<Item = Vec<Region>> {
         self.requests.iter().map(|admin| outcome(&self.regions[&admin.region_id], admin))
     }
 
@@ -77,6 +77,8 @@ impl Cluster<'_> {
         self.learn_state(store, &mut region)?;
         // A leader that has just applied its own removal may report the result.
         let Some(peer) = region.peer_on(store) else { return Ok(()) };
+        let report = (region.epoch, self.sent.len());
+        self.machine(store).reported.insert(region.id, report);
         self.scheduler.reported_terms.insert(peer.id, term);
         self.learn_leader(region, peer, term);
         Ok(())

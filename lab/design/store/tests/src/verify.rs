@@ -7,12 +7,14 @@ use std::panic::resume_unwind;
 use design_harness::sim_kit::history::{Answer, Operation, Outcome, text};
 use design_harness::sim_kit::linearizability::{self, Verdict};
 use design_harness::{Broken, Checked, SECOND, check_linearizable};
+use eraftpb::MessageType::{MsgRequestPreVote, MsgRequestVote};
+use store_interface::Envelope;
 
-use crate::cluster::{Cluster, ELECTION, PATIENCE, TICK};
+use crate::cluster::{Cluster, ELECTION, LOSE_ALL, PATIENCE, TICK};
 use crate::machine::{DATA, LOG};
 use crate::scheduler::{Goal, describe};
-use crate::size::Size;
-use crate::wire::name;
+use crate::size::{Occasion, Size};
+use crate::wire::{is, name};
 use crate::workload::{Kind, MAX_KEY_BYTES, MAX_VALUE_BYTES, abbreviate, pick};
 
 /// The space that a store may use for each key in its regions and for each of its peers, in pairs of the largest size.
@@ -27,7 +29,7 @@ impl Cluster<'_> {
     pub fn finish(&mut self, milestone: u32) -> Checked {
         self.occasions = None;
         self.check_replicas(milestone)?;
-        if self.is_oversized && milestone >= 3 {
+        if milestone >= 3 {
             self.check_leftovers()?;
         }
         if milestone < 3 {
@@ -45,13 +47,22 @@ impl Cluster<'_> {
             self.check_progress(region.id, features)?;
         }
         self.phase("cuts the power of all stores, and reads every key once more");
+        if self.size == Size::Regions {
+            self.occasions = Some(Vec::new());
+            self.add_inputs(Occasion::Crash, "b")?;
+            self.run_for(TICK)?;
+            self.restart(1, LOSE_ALL)?;
+        }
         self.restart_all()?;
         self.scan_regions()?;
         self.check_history()
     }
 
     /// Tells wasted space from wrong data: deletes each region's keys, and reads them on the stores that it has left.
-    fn check_leftovers(&mut self) -> Checked {
+    pub fn check_leftovers(&mut self) -> Checked {
+        if !self.is_oversized {
+            return Ok(());
+        }
         self.phase("checks whether the data that a store has left behind can reappear");
         for region in self.own_regions() {
             self.execute_all(Kind::Delete, &self.clients.workload.keys_in(&region))?;
@@ -128,15 +139,14 @@ impl Cluster<'_> {
         if let Err(broken) = self.check_history() {
             return broken;
         }
-        let attempts = self.clients.history.records().iter().zip(&self.clients.attempts);
-        let writes = attempts.filter(|(record, it)| it.response == Some(Ok(())) && !record.operation.is_read_only());
-        let mut written = writes.filter_map(|(_, attempt)| self.scheduler.regions.get(&attempt.region_id));
-        let lost = written.find(|region| region.peer_on(store).is_some());
-        let Some(region) = lost.filter(|_| self.machines[&store].store.is_none()) else { resume_unwind(panic) };
+        let has_served =
+            self.ballast.acknowledged > 0 || self.clients.attempts.iter().any(|it| it.response == Some(Ok(())));
+        if !has_served || self.machines[&store].store.is_some() {
+            resume_unwind(panic);
+        }
         let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         let details = format!(
-            "store {store} has lost its copy of region {}, because `open` panics on what a crash has left:\n{:?}",
-            region.id,
+            "store {store} has lost its replicas, because `open` panics on what a crash has left:\n{:?}",
             message.unwrap_or_default()
         );
         Broken::safety("D-RECOVERY", details).at_node(store)
@@ -264,6 +274,24 @@ impl Cluster<'_> {
         )
     }
 
+    /// Looks among the latest messages for a peer that asks for the vote of one that it knows to be no member.
+    fn check_voters(&self) -> Checked {
+        let is_request = |sent: &Envelope| is(sent, MsgRequestPreVote) || is(sent, MsgRequestVote);
+        for (position, sent) in self.sent.iter().enumerate().rev().take(100).filter(|(_, sent)| is_request(sent)) {
+            let Envelope { region_id, from, to, .. } = **sent;
+            let Some(region) = self.scheduler.regions.get(&region_id) else { continue };
+            let report = self.machines[&from.store].reported.get(&region_id);
+            let is_informed = report.is_some_and(|&(epoch, since)| epoch == region.epoch && since <= position);
+            let may_be_member = self.scheduler.outcomes().flatten().any(|next| next.peers.contains(&to));
+            if is_informed && !may_be_member && !region.peers.contains(&to) {
+                let details =
+                    format!("{} asks {} for a vote after it reported {}", name(from), name(to), describe(region));
+                return Err(Broken::safety("D-QUORUM", details).at_node(from.store));
+            }
+        }
+        Ok(())
+    }
+
     /// [`Self::stuck_at`] the last known leader of the region that was asked last.
     pub fn stuck(&self, id: &'static str, what: String) -> Broken {
         let leader = self.clients.attempts.last().and_then(|attempt| self.scheduler.leader(attempt.region_id));
@@ -273,7 +301,7 @@ impl Cluster<'_> {
     /// A failure that lists what each region's peers did last, and the inputs of `store`.
     pub fn stuck_at(&self, store: u64, id: &'static str, what: String) -> Broken {
         // A violation of safety is the likelier cause, and the more useful report.
-        if let Err(broken) = self.check_history() {
+        if let Err(broken) = self.check_history().and_then(|()| self.check_voters()) {
             return broken;
         }
         let mut details = format!("{what}\nat {}, after waiting for up to {} s:", self.world.now(), PATIENCE / SECOND);

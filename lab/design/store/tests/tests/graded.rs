@@ -103,7 +103,7 @@ fn m1_many_keys_store() -> ExitCode {
 
 #[test]
 fn m1_many_regions_store() -> ExitCode {
-    each_case("m1_many_regions_store", |setup, case| limits::many_regions_in_case(setup, 1, case))
+    one_seed("m1_many_regions_store", |setup| limits::many_regions(setup, 1))
 }
 
 #[test]

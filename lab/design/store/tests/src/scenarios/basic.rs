@@ -1,6 +1,6 @@
 //! The basic runs, which tell a milestone with a mistake from one that is missing.
 //!
-//! Invariant: one client sends one request at a time, and no store restarts.
+//! Invariant: one client with a current routing cache sends one request at a time, and no store restarts.
 
 use design_harness::Checked;
 
@@ -29,6 +29,7 @@ pub fn run(setup: Setup, milestone: u32) -> Checked {
         })?,
         _ => drop(cluster.split("n")?),
     }
+    cluster.refresh_routing_cache();
     cluster.execute_all(Kind::Put, &["h", "t"])?;
     cluster.execute_all(Kind::Get, &["b", "e", "h", "t", "w"])?;
     cluster.check_history()

@@ -184,6 +184,7 @@ pub fn many_keys(setup: Setup, milestone: u32) -> Checked {
                 cluster.change(region_id, goal)?;
             }
             cluster.await_space(2)?;
+            cluster.check_leftovers()?;
         }
     }
     cluster.scan_regions()?;
@@ -197,7 +198,7 @@ pub fn many_regions(setup: Setup, milestone: u32) -> Checked {
     many_regions_in_case(setup, milestone, 0).map(drop)
 }
 
-/// Case 1 adds crashes while all regions are written, split or removed.
+/// Case 1 adds crashes while all regions split, and while they all leave a store.
 pub fn many_regions_in_case(setup: Setup, milestone: u32, case: u64) -> Checked<bool> {
     let Some(&crashes) = [false, true].get(case as usize) else { return Ok(false) };
     let key = |number: u64| Bytes::from(format!("k{number:03}"));
@@ -225,19 +226,7 @@ pub fn many_regions_in_case(setup: Setup, milestone: u32, case: u64) -> Checked<
     }
     cluster.start_clients(32, 4, ALL_KINDS, 0);
     cluster.await_clients()?;
-    if crashes {
-        cluster.phase("writes to all regions in one step, and cuts the power");
-        let puts = Vec::from_iter(keys.iter().map(|key| {
-            let region = cluster.scheduler.region_of(key).clone();
-            let put = cluster.draw(Kind::Put, key, &region);
-            cluster.request(1, &region, put)
-        }));
-        cluster.input(1, puts)?;
-        cluster.run_for(TICK)?;
-        cluster.stores().into_iter().try_for_each(|store| cluster.restart(store, LOSE_ALL))?;
-    } else {
-        cluster.restart_all()?;
-    }
+    cluster.restart_all()?;
     cluster.start_clients(32, 2, WRITES, 0);
     cluster.await_clients()?;
     if crashes && milestone == 4 {

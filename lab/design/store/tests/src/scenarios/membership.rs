@@ -401,6 +401,7 @@ pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
             cluster.execute(kind, "e")?;
             if cluster.size == Size::Keys && matches!(goal, Goal::Add(_)) {
                 cluster.phase("reads the new peer's data before it is removed again");
+                cluster.run_for(ELECTION)?;
                 cluster.change(1, Goal::Transfer(3))?;
                 cluster.scan_regions()?;
                 cluster.change(1, Goal::Transfer(1))?;

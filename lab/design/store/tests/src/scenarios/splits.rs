@@ -266,7 +266,13 @@ pub fn snapshots_overlap_each_other(setup: Setup) -> Checked {
         cluster.restart(4, LOSE_ALL)?;
     }
     cluster.deliver_late(4, &snapshots)?;
-    if cluster.rng.chance(500) {
+    if cluster.rng.chance(300) {
+        cluster.phase("reads the right half on store 4, if it can lead there before the parent catches up");
+        cluster.block(|sent| (sent.region_id, sent.to.store) == (1, 4));
+        let transfer = cluster.scheduler.plan(right, Goal::Transfer(4));
+        cluster.pursue(&transfer, ELECTION)?;
+        cluster.execute(Kind::Scan, "n")?;
+    } else if cluster.rng.chance(500) {
         cluster.phase("repeats the snapshots, and lets the right half on store 4 fall behind log GC");
         cluster.deliver_late(4, &snapshots)?;
         cluster.block(move |sent| sent.region_id == right && (sent.from.store == 4 || sent.to.store == 4));
