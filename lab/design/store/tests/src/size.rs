@@ -83,7 +83,7 @@ pub fn at_each_size(
 /// Gives the end of the last region to many new ones, and leaves room for splits. They have one peer, because the
 /// heartbeats of larger ones would dominate the run.
 pub fn add_neighbours(regions: &mut Vec<Region>) {
-    for number in 0..MANY_REGIONS - 8 {
+    for number in 0..MANY_REGIONS - 16 {
         let last = regions.last_mut().expect("a scenario has a region");
         last.end = format!("{NEIGHBOURS}{number:03}").into();
         let (id, start, epoch) = (100 + number, last.end.clone(), last.epoch);

@@ -31,8 +31,7 @@ impl Cluster<'_> {
         self.check_replicas(milestone)?;
         if milestone >= 3 {
             self.check_leftovers()?;
-        }
-        if milestone < 3 {
+        } else {
             let stores = self.stores();
             let leader = pick(&mut self.rng, &stores);
             self.elect(leader)?;

@@ -37,9 +37,10 @@ pub fn run(setup: Setup, milestone: u32) -> Checked {
 
 fn compact_and_catch_up(cluster: &mut Cluster) -> Checked {
     cluster.execute_all(Kind::Put, &["b"; WRITES])?;
-    let has_shrunk = |cluster: &Cluster| cluster.machines.values().any(|it| it.bytes() < WRITES * VALUE_BYTES);
+    let compacted = VALUE_BYTES..WRITES * VALUE_BYTES;
+    let has_shrunk = |cluster: &Cluster| cluster.machines.values().any(|it| compacted.contains(&it.bytes()));
     if !cluster.run_until(PATIENCE, has_shrunk)? {
-        return Err(cluster.stuck("D-SPACE", format!("every store still holds all {WRITES} values of one key")));
+        return Err(cluster.stuck("D-SPACE", format!("each store holds all {WRITES} values of one key, or none")));
     }
     // Store 3 is away long enough that no snapshot is sent to it and lost.
     cluster.isolate(3);

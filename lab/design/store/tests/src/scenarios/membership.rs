@@ -353,7 +353,8 @@ pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
         cluster.deliver_late(3, &[late])?;
     }
     cluster.run_for(4 * TICK)?;
-    if !cluster.is_oversized && !cluster.fits(3) {
+    // With many inputs, a peer may have fitted the limit without being destroyed.
+    if cluster.size != Size::Inputs && !cluster.is_oversized && !cluster.fits(3) {
         let details = format!("delayed messages brought a removed peer back\n{}", cluster.space_used(3));
         return Err(Broken::safety("D-TOMBSTONE", details).at_node(3));
     }

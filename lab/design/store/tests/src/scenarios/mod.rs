@@ -1,8 +1,7 @@
 //! One function for each graded test, by milestone, and the steps that several of them share.
 //!
 //! Region 1 starts with peer `10 + s` on store `s`, and a second region with peer `20 + s`. The scheduler allocates ids
-//! from 101. Only [`limits`] and runs with many regions have other ids.
-//! No scenario removes a peer from store 1.
+//! from 101. Only [`limits`] and runs with many regions have other ids. No scenario removes a peer from store 1.
 
 pub mod basic;
 pub mod efficiency;
