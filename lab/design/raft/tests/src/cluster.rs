@@ -64,6 +64,8 @@ pub struct Cluster<'a> {
     pub(crate) captured: Vec<Message>,
     /// During a search, the messages and syncs that wait for it instead of the world, with their causes in the trace.
     pub(crate) held: Option<Vec<(EventId, Event)>>,
+    /// If set, it collects the outputs of nodes, and its owner has them carried out.
+    pub(crate) intercepted: Option<Vec<Output>>,
     pub(crate) size: Size,
     /// Of 1000 `MsgAppend`s, how many arrive with only their first entries.
     pub(crate) prefix_permille: u32,
@@ -73,7 +75,7 @@ pub struct Cluster<'a> {
     last_sync_ends: BTreeMap<u64, VirtualTime>,
     pub(crate) last_sent: BTreeMap<u64, (VirtualTime, Message)>,
     pub(crate) node_rng: SeededRng,
-    fault_rng: SeededRng,
+    pub(crate) fault_rng: SeededRng,
     pub(crate) requests: u64,
 }
 
@@ -120,6 +122,7 @@ impl<'a> Cluster<'a> {
             read_indexes: BTreeMap::new(),
             captured: Vec::new(),
             held: None,
+            intercepted: None,
             size: Size::of_seed(world.seed()),
             prefix_permille: 0,
             start,
@@ -292,6 +295,10 @@ impl<'a> Cluster<'a> {
     }
 
     fn carry_out(&mut self, id: u64, outputs: Vec<Output>) -> Checked {
+        if let Some(intercepted) = &mut self.intercepted {
+            intercepted.extend(outputs);
+            return Ok(());
+        }
         let role = self.node(id).view.role;
         let checked =
             outputs.into_iter().try_for_each(|it| self.output(id, it)).and_then(|()| self.observer.returned(id));
@@ -309,7 +316,7 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    fn output(&mut self, id: u64, output: Output) -> Checked {
+    pub(crate) fn output(&mut self, id: u64, output: Output) -> Checked {
         let mut note = |kind, what: String| self.world.note(kind, id, GROUP, vec![("what", what.into())]);
         match output {
             Output::Write(write) => {

@@ -88,7 +88,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn request(&mut self, id: u64, name: &str) {
+    pub(crate) fn request(&mut self, id: u64, name: &str) {
         self.requests += 1;
         self.world.begin("request", id, GROUP, vec![("what", format!("receives the request: {name}").into())]);
     }
