@@ -54,8 +54,13 @@ impl Program {
 
     /// Checks that the program starts, and responds to `hello`.
     pub fn check(&self) -> Checked {
+        self.features().map(drop)
+    }
+
+    /// Starts the program, and returns the features that it declares in its response to `hello`, if it declares any.
+    pub fn features(&self) -> Checked<Option<Vec<String>>> {
         let stderr = stderr::Stderr::new(false)?;
-        let outcome = process::Process::start(self, stderr.writer()?).map(drop);
+        let outcome = process::Process::start(self, stderr.writer()?).map(|mut process| process.features.take());
         outcome.map_err(|broken| failure::with_stderr(broken, &stderr.finish()))
     }
 

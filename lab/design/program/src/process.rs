@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use design_harness::{Broken, Checked};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::failure::{broken, cannot_start};
@@ -23,7 +24,15 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a program has to exit after its input ends, for example to write a profile.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "snake_case", deny_unknown_fields)]
+enum HelloResponse {
+    Return { value: Option<u64>, features: Option<Vec<String>> },
+}
+
 pub struct Process {
+    /// What it has declared in its response to `hello`.
+    pub features: Option<Vec<String>>,
     child: Child,
     output: BufReader<ChildStdout>,
     line: Vec<u8>,
@@ -41,11 +50,17 @@ impl Process {
         let mut child =
             shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).spawn().map_err(cannot_start)?;
         let output = BufReader::with_capacity(64 << 10, child.stdout.take().expect("invariant: stdout is piped"));
-        let mut process = Self { child, output, line: Vec::new(), bytes_left: 0, watchdog };
+        let mut process = Self { features: None, child, output, line: Vec::new(), bytes_left: 0, watchdog };
 
         process.begin_call(START_TIMEOUT.saturating_add(program.call_timeout));
         let hello = call::encode(&json!({"op": "hello", "project": program.project, "version": VERSION}));
-        let version = call::perform(&mut process, &hello, &mut Vec::new(), call::no_host_calls);
+        let mut declared = None;
+        let version =
+            call::perform(&mut process, &hello, &mut Vec::new(), |HelloResponse::Return { value, features }| {
+                declared = features;
+                call::Effect::Return(value)
+            });
+        process.features = declared;
         if version.map_err(|broken| call::during(broken, "the program", &hello))? != Some(VERSION) {
             return Err(broken("P-PROTOCOL", format!("`hello` must return the version of the protocol, {VERSION}")));
         }

@@ -17,7 +17,7 @@ use crate::failure::{cannot_start, excerpt, printable};
 const KEPT_LINES: usize = 24;
 
 /// How Go and Java begin the report of a crash or a hang. Of its many lines, the first ones matter.
-const CRASH_REPORTS: [&[u8]; 3] = [b"fatal error: ", b"SIGQUIT: ", b"Exception in thread "];
+const CRASH_REPORTS: [&[u8]; 4] = [b"panic: ", b"fatal error: ", b"SIGQUIT: ", b"Exception in thread "];
 
 /// A longer line is split.
 const LONGEST_LINE: u64 = 64 << 10;

@@ -1,5 +1,6 @@
 //! A program's Raft node, behind the interface of the Raft project.
 
+mod opaque;
 mod wire;
 
 use std::num::NonZeroU64;
@@ -7,7 +8,9 @@ use std::num::NonZeroU64;
 use raft_interface::eraftpb::{ConfChange, Message};
 use raft_interface::{Bytes, Host, Node, Stored};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+pub use self::opaque::describe;
 use self::wire::Base64;
 use crate::call::Effect;
 use crate::session::Remote;
@@ -18,6 +21,7 @@ enum Call {
     Start { id: u64, stored: wire::Disk },
     Tick,
     Receive { message: wire::Message },
+    ReceiveOpaque { from: u64, body: Value },
     Synced { token: u64 },
     Propose { data: Base64 },
     Compact,
@@ -30,6 +34,7 @@ enum Call {
 #[serde(tag = "op", rename_all = "snake_case", deny_unknown_fields)]
 enum Line {
     Send { message: wire::Message },
+    SendOpaque { to: u64, body: Value },
     Write { write: wire::Disk },
     Sync { token: u64 },
     Apply { entry: wire::Entry },
@@ -51,6 +56,7 @@ fn call(node: &Remote, host: &mut dyn Host, call: &Call) -> Option<u64> {
     node.call(call, |line| {
         match line {
             Line::Send { message } => host.send(message.into()),
+            Line::SendOpaque { to, body } => host.send(opaque::wrap(to, &body)),
             Line::Write { write } => host.write(write.into()),
             Line::Sync { token } => host.sync(token),
             Line::Apply { entry } => host.apply(entry.into()),
@@ -70,7 +76,10 @@ impl Node for Remote {
     }
 
     fn receive(&mut self, host: &mut dyn Host, message: Message) {
-        call(self, host, &Call::Receive { message: message.into() });
+        match opaque::body(&message) {
+            Some(body) => call(self, host, &Call::ReceiveOpaque { from: message.from, body }),
+            None => call(self, host, &Call::Receive { message: message.into() }),
+        };
     }
 
     fn synced(&mut self, host: &mut dyn Host, token: u64) {
