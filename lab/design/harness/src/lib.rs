@@ -12,6 +12,8 @@ mod broken;
 mod causes;
 pub mod efficiency;
 mod exchange;
+#[cfg(feature = "checker")]
+pub mod finder;
 mod inputs;
 mod run;
 mod runner;
