@@ -1,7 +1,10 @@
 //! `tinykv-tester`: runs the graded tests of RPC, Raft and Raft's finale on a program in any language.
 //!
 //! The tests, their points and the trace viewer are built in, so students need neither Rust nor this tree. The tester
-//! exits with 0 if all chosen tests pass, with 1 otherwise, and with 2 if it cannot parse its arguments.
+//! exits with 0 if all chosen tests pass, with 1 otherwise, and with 2 if it cannot parse its arguments. `check` finds
+//! bugs in any Raft instead.
+
+mod check;
 
 use std::env;
 use std::error::Error;
@@ -21,7 +24,7 @@ const PROJECTS: [&str; 3] = [
 
 const ENVIRONMENT: &str = "\
 Environment:
-  PROGRAM       The shell command that starts your program (required)
+  PROGRAM       The shell command that starts your program (required, except by `check`)
   SEEDS         One seed such as 7, or a range such as 0..50, which is the default
   ONLY          The faults and operations of a shrunk run, as its report prints them
   CALL_TIMEOUT  The seconds that one call of your program may take; 10 by default
@@ -62,6 +65,8 @@ enum Command {
         /// The test's name. SEEDS selects the seed.
         name: String,
     },
+    /// Find safety and liveness bugs in any step-driven Raft, without points.
+    Check(check::Arguments),
     #[command(flatten)]
     Handout(built_in::HandoutCommand),
     /// Run one test in this process, with the arguments and the last line of a libtest program.
@@ -110,6 +115,7 @@ fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
             with_program(&name)?;
             built_in::shrink(&name)?;
         }
+        Command::Check(arguments) => return Ok(check::run(&arguments)),
         Command::Handout(command) => built_in::run_in_handout(&labs, command)?,
         Command::Exact { name, .. } => {
             let (project, program) = with_program(&name)?;
@@ -126,11 +132,18 @@ fn project_of_test<'a>(labs: &'a Labs, name: &str) -> Result<&'a Project, String
 }
 
 fn program(project: &Project) -> Result<Program, String> {
-    let variable = |name| env::var(name).ok().filter(|value| !value.trim().is_empty());
     let command = variable("PROGRAM").ok_or("PROGRAM is not set; set it to the command that starts your program")?;
     let mut program = Program::new(command, if project.suffix() == "rpc" { "rpc" } else { "raft" });
     program.is_default = variable("DEFAULT_PROGRAM").as_ref() == Some(&program.command);
     program.shows_stderr = variable("SHOW_STDERR").is_some();
+    with_call_timeout(program)
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.trim().is_empty())
+}
+
+fn with_call_timeout(mut program: Program) -> Result<Program, String> {
     if let Some(text) = variable("CALL_TIMEOUT") {
         let invalid = format!("CALL_TIMEOUT={text} is not valid; use a whole number of seconds, such as 600");
         program.call_timeout = Duration::from_secs(text.parse().ok().filter(|&seconds| seconds > 0).ok_or(invalid)?);

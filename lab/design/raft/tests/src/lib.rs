@@ -14,6 +14,8 @@
 //! | `size` | the runs with large inputs |
 
 mod basic;
+#[cfg(feature = "checker")]
+pub mod checker;
 pub mod cluster;
 pub mod disk;
 mod host;
