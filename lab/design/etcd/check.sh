@@ -48,4 +48,8 @@ for option in -pre-vote=false -pre-vote=true; do
     "$tester" test-project design-raft --only "$name"
   done
 done
+say "the checker"
+go -C $MODULE build -o "$out/example" ./example
+"$tester" check --runs 50 -- "$out/example"
+"$tester" check --runs 50 -- "$out/fixed"
 say "etcd's library has the documented results"

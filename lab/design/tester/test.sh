@@ -57,6 +57,33 @@ GO
 go -C "$work/go" build -o "$work/unordered" ./cmd/raft
 must_fail_with "Go's order is random" make test-design-raft MILESTONE=1 PROGRAM="$work/unordered"
 
+#   check STATUS TEXT ARGUMENT ...
+check() {
+  local status=0
+  PYTHONPATH=lab/design/languages/python "$tester" check "${@:3}" &>"$work/output" || status=$?
+  if ((status != $1)) || ! grep -qE -- "$2" "$work/output"; then
+    die "expected the status $1 and '$2', but got $status and: $(<"$work/output")"
+  fi
+}
+
+say "the checker"
+tester=$(bash scripts/tester.sh)
+cp lab/design/program/tests/faulty.py "$work/it's faulty.py"
+program=("$python" -B -S "$work/it's faulty.py" raft)
+check 0 '^no bug in 50 runs' --runs 50 -- "$work/raft"
+check 0 '^no bug in 10 runs' --runs 10 -- "${program[@]}" none
+check 2 'not found' -- ./no-such-program
+check 2 'print to standard error' -- echo hello
+check 2 'unknown feature "reads"' -- echo '{"op":"return","value":1,"features":["reads"]}'
+LINE='{"op":"send_opaque"}' check 2 'missing field' -- "${program[@]}" writes_line
+check 2 "Go's order is random" --runs 1 -- "$work/unordered"
+check 1 '^1\. liveness: C-STALL' --runs 1 -- "${program[@]}" never_campaigns
+check 1 '^1\. safety: C-' --runs 12 -- "${program[@]}" has_three_bugs
+[[ $(grep -cE '^[0-9]\. liveness: P-EXIT' "$work/output") == 2 ]] || die "expected two crashes: $(<"$work/output")"
+failure=$(grep -m1 '^FAIL.*(safety)' "$work/output")
+replay=$(awk '/^FAIL.*safety/ { found = 1 } found && sub(/^  replay  /, "") { print; exit }' "$work/output")
+PYTHONPATH=lab/design/languages/python must_fail_with "$failure" bash -c "$replay"
+
 for language in go python; do
   say "the reference solutions in $language"
   for project in rpc mixed raft; do test_reference "$language" "$project" | tee "$work/output"; done

@@ -127,6 +127,16 @@ def votes_twice():
     election.handle_vote_request = forget_and_handle
 
 
+def never_campaigns():
+    on_tick(lambda _: None)
+
+
+def has_three_bugs():
+    votes_twice()
+    solution.Raft.compact = lambda *_: MEMORY["missing"]
+    solution.Raft.read = lambda *_: 1 // 0
+
+
 def keeps_every_request():
     receive = Store.receive
 
