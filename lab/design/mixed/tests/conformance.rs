@@ -49,3 +49,25 @@ fn the_finale_accepts_a_solution_with_pre_vote() {
         assert_eq!(test.each_seed(|world| scenario(world, start)), ExitCode::SUCCESS);
     }
 }
+
+#[cfg(feature = "checker")]
+#[test]
+fn the_checker_finds_no_bug_in_the_libraries() {
+    use test_design_raft::checker::{Checker, FEATURES, Finder};
+
+    let starts: [Start; 4] = [
+        raft_core_node::start,
+        raft_crate_node::start,
+        |id, stored, host| raft_core_node::start_with(true, id, stored, host),
+        |id, stored, host| raft_crate_node::start_with(true, id, stored, host),
+    ];
+    for (number, start) in starts.into_iter().enumerate() {
+        let checker = Checker::new(start, FEATURES.map(str::to_owned).into(), |_| None);
+        let mut finder = Finder::new(&checker, &Default::default, &|_, _| "run this test again".to_owned());
+        for seed in 0..200 {
+            if let Some(bug) = finder.examine(seed, None).unwrap() {
+                panic!("library {number}: {}", bug.failure);
+            }
+        }
+    }
+}
