@@ -45,6 +45,7 @@ for program in "${PROGRAMS[@]}"; do stage_program "$programs/$program"; done
 if [[ -e $tester ]]; then
   stage_program "$tester"
   install -m 644 docs/lab/design/protocol.md "$stage/share/doc/tinykv/tester-protocol.md"
+  install -m 644 docs/lab/design/checker.md "$stage/share/doc/tinykv/tester-checker.md"
   bash scripts/notices.sh tester >"$stage/share/doc/tinykv/THIRD-PARTY-NOTICES.tester"
 else
   say "leaving out the lab's tester, because there is no $tester; scripts/tester.sh builds it"
