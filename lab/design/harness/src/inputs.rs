@@ -51,7 +51,7 @@ pub fn name(node: NodeId) -> String {
 /// The fields of an event that are not 0.
 pub fn fields(fields: &[(&'static str, Field)]) -> String {
     let shown = fields.iter().filter_map(|(name, value)| match (*name, value) {
-        ("to", _) | (_, Field::Number(0)) => None,
+        ("to" | "lost", _) | (_, Field::Number(0)) => None,
         (_, Field::Number(number)) => Some(format!("{name} {number}")),
         (_, Field::Word(word)) => Some((*word).to_owned()),
         (_, Field::Text(text)) => Some(text.replace(char::is_control, " ")),
