@@ -154,10 +154,11 @@ impl<'a> Group<'a> {
     pub fn propose(&mut self, id: u64) -> Checked {
         let data = Bytes::from(format!("command {}", self.cluster.requests));
         self.evidence.proposed(data.clone());
-        self.request(id, "propose a command", |node, host| _ = node.propose(host, data.clone()))?;
+        let outcome = self.request(id, "propose a command", |node, host| _ = node.propose(host, data.clone()));
         let log = &self.cluster.node(id).disk.written.0.entries;
         let appended = log.last().filter(|entry| entry.data == data);
-        appended.map_or(Ok(()), |entry| self.evidence.appended(&self.cluster.observer, id, entry))
+        // A second leader explains whatever else is wrong with its write.
+        appended.map_or(Ok(()), |entry| self.evidence.appended(&self.cluster.observer, id, entry)).and(outcome)
     }
 
     pub fn read(&mut self, id: u64) -> Checked {

@@ -96,7 +96,8 @@ impl Recovery<'_, '_> {
             }
             if waited >= patience * TIMEOUT {
                 let what = format!(
-                    "for {patience} election timeouts, the voters {voters:?} were connected and got requests\nbut {what}"
+                    "for {patience} election timeouts, the voters {voters:?} were connected and got requests\n\
+                     but {what}"
                 );
                 return Err(self.stall(invariant, what, &waiting));
             }
