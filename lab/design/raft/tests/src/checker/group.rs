@@ -266,11 +266,12 @@ impl<'a> Group<'a> {
         }
         if [0, id].contains(&now.vote) && last_term < now.term && new_last_term == now.term {
             // A guess, which aims faults and is no evidence: a candidate that has lost gets such entries too.
-            let is_first =
-                self.cluster.observer.nodes.values().filter(|it| it.disk.written.last_term() == now.term).count() == 1;
-            if is_first || before.vote == id {
-                self.set_role(id, if is_first { PeerRole::Leader } else { PeerRole::Follower });
-                self.moments.push((if is_first { Moment::Elected } else { Moment::Defeated }, id));
+            let disks = || self.cluster.observer.nodes.values().map(|it| &it.disk.written);
+            let votes = disks().filter(|it| (it.term(), it.0.hard_state.vote) == (now.term, id)).count();
+            let has_won = 2 * votes > disks().count() || disks().filter(|it| it.last_term() == now.term).count() == 1;
+            if has_won || before.vote == id {
+                self.set_role(id, if has_won { PeerRole::Leader } else { PeerRole::Follower });
+                self.moments.push((if has_won { Moment::Elected } else { Moment::Defeated }, id));
             }
         }
         self.evidence.wrote(&self.cluster.observer, id, &entries)
