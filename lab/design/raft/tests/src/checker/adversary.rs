@@ -123,12 +123,7 @@ impl Group<'_> {
             Action::Read => self.read(id),
             Action::ReadEverywhere => self.cluster.running().into_iter().try_for_each(|id| self.read(id)),
             Action::Compact => self.request(id, "compact the log", |node, host| node.compact(host)),
-            Action::Transfer => {
-                let target = *rng.pick(&self.cluster.node(id).machine.voters).unwrap_or(&id);
-                self.last_target = target;
-                let name = format!("transfer the leadership to node {target}");
-                self.request(id, &name, |node, host| node.transfer_leader(host, target))
-            }
+            Action::Transfer => self.transfer(id, *rng.pick(&self.cluster.node(id).machine.voters).unwrap_or(&id)),
             Action::ChangeVoters => self.change_any_voter(id, rng),
             Action::Isolate => {
                 others.truncate(rng.below(others.len() as u64 / 2 + 1) as usize);

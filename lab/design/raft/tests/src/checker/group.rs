@@ -52,8 +52,6 @@ pub struct Group<'a> {
     pub latest: BTreeMap<(u64, u64), Sent>,
     /// An estimate of the bytes sent.
     pub traffic: usize,
-    /// The target of the last transfer.
-    pub last_target: u64,
     /// The moment that each node's next message marks, because it probably reports a write.
     unannounced: BTreeMap<u64, Moment>,
     /// The number of the current election timeout, and the messages before it.
@@ -76,7 +74,7 @@ impl<'a> Group<'a> {
             sent,
             latest: BTreeMap::new(),
             traffic: 0,
-            last_target: 1,
+
             unannounced,
             window,
             last_id: size,
@@ -165,6 +163,11 @@ impl<'a> Group<'a> {
         let name = format!("read {}", self.cluster.requests);
         self.evidence.read_requested(id, name.clone().into());
         self.request(id, &name, |node, host| node.read(host, name.clone().into()))
+    }
+
+    pub fn transfer(&mut self, id: u64, target: u64) -> Checked {
+        let name = format!("transfer the leadership to node {target}");
+        self.request(id, &name, |node, host| node.transfer_leader(host, target))
     }
 
     /// Proposes to remove a voter, or else to add a new one, which starts when the change is in a log.

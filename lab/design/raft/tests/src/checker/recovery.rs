@@ -41,9 +41,17 @@ pub fn recover(group: &mut Group, may_end: MayEnd<Event>) -> Checked {
     if !is_reconfigured && rng.chance(500) && recovery.admits(Action::Isolate) {
         let mut voters = recovery.group.cluster.voters();
         rng.shuffle(&mut voters);
-        voters.sort_by_key(|&id| id != recovery.group.last_target);
         recovery.absent = voters[..(voters.len() - 1) / 2].to_vec();
         recovery.commit()?;
+        // A leader must give up a transfer whose target is silent.
+        if voters.len() > 2
+            && recovery.group.checker.has("transfer")
+            && rng.chance(300)
+            && recovery.admits(Action::Transfer)
+        {
+            voters[1..].iter().try_for_each(|&id| recovery.group.transfer(id, voters[0]))?;
+            recovery.commit()?;
+        }
         recovery.absent.clear();
     }
     recovery.commit()?;
