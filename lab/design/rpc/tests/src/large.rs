@@ -27,6 +27,8 @@ pub fn run(
         service.suspend_clients()?;
     }
     keys.iter().try_for_each(|key| service.execute(VICTIM, &set(key, Some(key))))?;
+    // Only a newer value reveals that an old put is executed again.
+    keys.iter().step_by(7).try_for_each(|key| service.execute(RIVAL, &set(key, Some("rival"))))?;
     let oldest = (take(&mut service.observed.history), take(&mut service.observed.sent));
     service.pads = true;
     for &case in cases {
@@ -41,7 +43,7 @@ pub fn run(
     service.duplicate_messages_to(VICTIM)?;
     service.world.heal();
     service.await_result(VICTIM)?;
-    service.duplicate_messages(usize::MAX, |from, to| from != VICTIM && to == SERVER)?;
+    service.duplicate_messages(usize::MAX, |from, to| from != RIVAL && to == SERVER)?;
     keys.iter().try_for_each(|key| service.execute(RIVAL, &get(key)))
 }
 

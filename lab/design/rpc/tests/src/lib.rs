@@ -18,7 +18,7 @@ const SPECIFICATION: Specification = Specification::new(
     &[include_str!("../../../../../docs/lab/design/rpc-spec.md")],
     &[
         ("LINEARIZABLE", "rpc-5"),
-        ("C-RESULT", "rpc-4"),
+        ("C-RESULT", "rpc-16"),
         ("C-LATENCY", "rpc-13"),
         ("C-PROGRESS", "rpc-6"),
         ("C-SPACE", "rpc-11"),
