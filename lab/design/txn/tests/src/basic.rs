@@ -44,25 +44,36 @@ async fn detects_conflicts(sim: &Sim) -> Checked {
     require(!join_all(rivals).await.iter().all(commits), "T-FIRST-WINS", "concurrent writers of one key all committed")
 }
 
+/// Either rolling a dead writer back or completing its commit is enough.
 async fn outlives_a_writer(sim: &Sim) -> Checked {
     sim.leave_locks(CONTESTED, DIES_LOCKED).await?;
+    // A commit of one phase blocks no one either, but it has left nothing to roll back.
     let has_locks = sim.engine_size() > 0;
-    // A commit of one phase blocks no reader either, but it is not atomic.
-    if !has_locks {
-        sim.leave_locks(CONTESTED, DIES_COMMITTED).await?;
+    sim.read(2, CONTESTED).await;
+    if !has_locks || sim.overwrite(2, CONTESTED).await.is_err() {
+        sim.leave_locks(&[b"r", b"i"], DIES_COMMITTED).await?;
+        let mut reader = sim.begin(2).await;
+        let is_whole = reader.get(b"r").await.is_some() == reader.get(b"i").await.is_some();
+        require(is_whole, "T-WHOLE", "only one of a dead client's two writes is visible")?;
     }
-    let mut reader = sim.begin(2).await;
-    let is_whole = reader.get(CONTESTED[0]).await.is_some() == reader.get(CONTESTED[1]).await.is_some();
-    require(has_locks || is_whole, "T-WHOLE", "only one of a dead client's two writes is visible")?;
     is_usable(sim).await
 }
 
 async fn retries(sim: &Sim) -> Checked {
+    const LOSS: Mishap = Mishap(Transit::Lost, Health::Runs);
+    outlives_a_writer(sim).await?;
     detects_conflicts(sim).await?;
-    [3, 5].into_iter().for_each(|client| sim.aim(client, 0, Trouble::Message(Mishap(Transit::Lost, Health::Runs))));
-    let outcome = sim.begin_writer(3, &[b"c"]).await.commit().await;
-    let has_retried = matches!(outcome, Outcome::Committed(_)) && sim.begin(2).await.get(b"c").await.is_some()
-        || sim.begin(5).await.get(b"a").await.is_some();
+    sim.aim(3, 0, Trouble::Message(LOSS));
+    let outcome = sim.begin_writer(3, &[b"d"]).await.commit().await;
+    if matches!(outcome, Outcome::Committed(_)) && sim.begin(2).await.get(b"d").await.is_some() {
+        return Ok(());
+    }
+    // A commit that gives up at a timeout is harmless, as long as it does not take that for an abort.
+    sim.aim(5, 1, Trouble::AfterTimestamp(LOSS));
+    let outcome = sim.begin_writer(5, &[b"e"]).await.commit().await;
+    require(outcome != Outcome::Aborted, "X-COMMITS", "a commit overcame neither a lost request nor a lost response")?;
+    sim.aim(6, 0, Trouble::Message(LOSS));
+    let has_retried = sim.begin(6).await.get(b"a").await.is_some();
     require(has_retried, "X-COMMITS", "neither a commit nor a get overcame the loss of its first request")
 }
 

@@ -82,7 +82,7 @@ impl Graded {
             Some("m2") => size::WITHOUT_DEATHS,
             _ => size::ALL_LARGE,
         };
-        Self { test: Test { name, invariants }, solution, random_inputs: 8, sizes, faults: 1 }
+        Self { test: Test { name, invariants }, solution, random_inputs: 12, sizes, faults: 1 }
     }
 
     /// Whether the test is about garbage. It then adds the past of a large run itself, in [`Sim::fresh_size`].

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use design_harness::sim_kit::faults::{Fault, FaultMix};
+use design_harness::sim_kit::network::LinkQuality;
 use design_harness::{FIRST_CLIENT, MILLISECOND, SECOND};
 use txn_interface::{LOCK_TTL, ShardId, Signal};
 
@@ -183,6 +184,9 @@ impl Sim {
         let slows = !self.inputs.size.has_many_keys();
         let mix = FaultMix { crashes: true, unreliable: slows, slow_disks: slows, ..FaultMix::NONE };
         state.world.plan_faults(mix, duration);
+        if !slows {
+            state.world.inject(&Fault::SetNetwork(LinkQuality { duplicate_permille: 100, ..LinkQuality::CLEAN }));
+        }
         state.log(Entry::Fault(format!("random faults occur for {} s", duration / SECOND), None));
         self.background(async move |sim| {
             sim.sleep(duration).await;

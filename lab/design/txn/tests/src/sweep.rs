@@ -142,8 +142,8 @@ impl Graded {
             }
             if !reached? && n == 0 {
                 let details = "the operation under test sent no message or wrote nothing, so no fault could hit it";
-                let rule = if self.collects() { "txn-41" } else { "txn-17" };
-                return Err(Broken::contract("X-EXERCISED", details).rule(rule));
+                let rule = if self.collects() { "txn-41" } else { "txn-44" };
+                world.record(Broken::contract("X-EXERCISED", details).rule(rule));
             }
             Ok(true)
         })

@@ -24,6 +24,8 @@ const HIDES_LOCKS_FROM_GC: u8 = 2;
 const REMOVES_ANOTHER_LOCK: u8 = 3;
 const KEEPS_LOCKS: u8 = 4;
 const DOES_NOTHING: u8 = 5;
+/// Locks stay for ever, and a read takes a locked key for absent.
+const NEVER_RESOLVES: u8 = 6;
 
 struct Faulty<const BUG: u8>(MyServer);
 
@@ -50,6 +52,7 @@ impl<const BUG: u8> Server for Faulty<BUG> {
         }
         match (BUG, self.0.handle(request).await) {
             (DENIES_COMMITS, Response::Committed(_)) => Response::RolledBack,
+            (NEVER_RESOLVES, Response::Locked(_)) => Response::Pairs(Vec::new()),
             (_, response) => response,
         }
     }
@@ -153,13 +156,17 @@ fn the_basic_run_of_a_missing_milestone_fails() {
         ("m1", "was read instead of"),
         ("m2", "both committed"),
         ("m3", "was read instead of"),
-        ("m4", "both committed"),
+        ("m4", "was read instead of"),
         ("m5", "freed none"),
     ];
     for (milestone, failure) in failures {
         let report = report::<DOES_NOTHING>(Inputs::plain(), async move |sim: &Sim| basic::run(sim, milestone).await);
         assert_in_order(&report, &[failure]);
     }
-    let report = report::<KEEPS_LOCKS>(Inputs::plain(), async |sim: &Sim| basic::run(sim, "m3").await);
-    assert_in_order(&report, &["did not return"]);
+    let stall = report::<KEEPS_LOCKS>(Inputs::plain(), async |sim: &Sim| basic::run(sim, "m3").await);
+    assert_in_order(&stall, &["did not return"]);
+    for milestone in ["m3", "m4"] {
+        let report = report::<NEVER_RESOLVES>(Inputs::plain(), async move |sim: &Sim| basic::run(sim, milestone).await);
+        assert_in_order(&report, &["misses a write of the same transaction"]);
+    }
 }
