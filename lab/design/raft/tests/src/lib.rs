@@ -29,6 +29,8 @@ mod scenarios;
 mod script;
 mod search;
 mod size;
+#[cfg(test)]
+mod tests;
 mod words;
 pub mod workload;
 
