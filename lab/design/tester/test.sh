@@ -78,6 +78,10 @@ check 2 'unknown feature "reads"' -- echo '{"op":"return","value":1,"features":[
 LINE='{"op":"send_opaque"}' check 2 'missing field' -- "${program[@]}" writes_line
 check 2 "Go's order is random" --runs 1 -- "$work/unordered"
 check 1 '^1\. liveness: C-STALL' --runs 1 -- "${program[@]}" never_campaigns
+check 1 '^1\. liveness: C-SERVE' --runs 1 -- "${program[@]}" reads_in_the_future
+check 1 '^1\. liveness: LOOP' --runs 1 -- "${program[@]}" returns_every_message
+check 1 'equal floats' --runs 1 -- "${program[@]}" sends_floats
+check 0 '^no bug in 6 runs' --runs 6 --without restart,snapshot -- "${program[@]}" skips_empty_entries_and_compacts
 check 1 '^1\. safety: C-' --runs 12 -- "${program[@]}" has_three_bugs
 [[ $(grep -cE '^[0-9]\. liveness: P-EXIT' "$work/output") == 2 ]] || die "expected two crashes: $(<"$work/output")"
 failure=$(grep -m1 '^FAIL.*(safety)' "$work/output")

@@ -7,6 +7,9 @@ from pathlib import Path
 from raft import election, solution
 from rpc.server import Store
 from tinykv.__main__ import main
+from tinykv.protocol.connection import Connection
+from tinykv.protocol.raft_loop import RemoteHost
+from tinykv.raft import Write
 
 PROTOCOL_OUTPUT = os.dup(1)
 MEMORY = {}
@@ -135,6 +138,50 @@ def has_three_bugs():
     votes_twice()
     solution.Raft.compact = lambda *_: MEMORY["missing"]
     solution.Raft.read = lambda *_: 1 // 0
+
+
+def reads_in_the_future():
+    solution.Raft.read = lambda _, host, context: host.read_ready(context, 10**9)
+
+
+def returns_every_message():
+    def send_back(_raft, host, message):
+        message.to, message.from_ = message.from_, message.to
+        host.send(message)
+
+    solution.Raft.receive = send_back
+
+
+def skips_empty_entries_and_compacts():
+    """No fault for the checker: the call that applies a command also writes a snapshot."""
+    apply, finish = RemoteHost.apply, solution.Raft.finish
+
+    def apply_command(host, entry):
+        if entry.data or entry.change:
+            apply(host, entry)
+            MEMORY["has applied"] = True
+
+    def finish_and_compact(raft, host):
+        finish(raft, host)
+        if MEMORY.pop("has applied", False):
+            host.write(Write(snapshot=host.snapshot()))
+
+    RemoteHost.apply, solution.Raft.finish = apply_command, finish_and_compact
+
+
+def sends_floats():
+    """Exits when they arrive, and says whether they have changed."""
+    floats, receive = [1 / divisor for divisor in range(1, 100)], Connection.receive
+
+    def receive_and_compare(connection):
+        call = receive(connection)
+        if "body" in call:
+            sys.exit("equal floats" if call["body"] == floats else "altered floats")
+        if call.get("op") == "tick":
+            connection.send(f'{{"op":"send_opaque","to":1,"body":{floats}}}')
+        return call
+
+    Connection.receive = receive_and_compare
 
 
 def keeps_every_request():

@@ -10,6 +10,9 @@ use test_design_raft::checker::{Checker, DURABLE_WRITES, Externals, FEATURES, Fi
 
 const PROGRESS_PERIOD: Duration = Duration::from_secs(15);
 
+/// With an election timeout of more ticks, most calls are idle ticks.
+const MANY_TICKS: u64 = 100;
+
 const DETAILS: &str = "\
 The exit status is 0 without a bug, 1 with one, and 2 if the program could not be checked.
 CALL_TIMEOUT sets the seconds that one call may take. Traces go to target/lab, or to lab in CARGO_TARGET_DIR.
@@ -54,6 +57,13 @@ fn check(arguments: &Arguments, command: &str) -> Result<ExitCode, String> {
     println!("features: {}", if features.is_empty() { "none".to_owned() } else { features.join(", ") });
     let checker = program.supervise(|| Checker::new(raft::start, features, raft::describe));
     println!("election timeout: about {} ticks", checker.timeout_ticks());
+    if checker.timeout_ticks() > MANY_TICKS {
+        println!(
+            "warning: with so many ticks, a run can take minutes, during which nothing is printed\n\
+             let your adapter tick the node {} times for each `tick`",
+            checker.timeout_ticks() / 20
+        );
+    }
 
     let tester = quote(&env::args_os().next().unwrap_or_default().to_string_lossy());
     let without = String::from_iter(arguments.without.iter().flat_map(|feature| [" --without ", feature]));

@@ -27,7 +27,8 @@ struct Command {
 pub struct Evidence {
     /// The conf changes that were proposed.
     pub changes: BTreeSet<(ConfChangeType, u64)>,
-    pub served_reads: u64,
+    /// The node and index of each response to a read. The read is served once that node has applied that index.
+    pub read_indexes: Vec<(u64, u64)>,
     can_crash: bool,
     commands: BTreeMap<Bytes, Command>,
     /// The index of the last committed command.
@@ -199,7 +200,7 @@ impl Evidence {
     pub fn read_ready(&mut self, observer: &Observer, id: u64, context: Bytes, index: u64) -> Checked {
         // No client waits for a second response.
         let Some(needed) = self.reads.remove(&(id, context.clone())) else { return Ok(()) };
-        self.served_reads += 1;
+        self.read_indexes.push((id, index));
         let applied = observer.nodes[&id].machine.index;
         if index.max(applied) >= needed {
             return Ok(());

@@ -1,6 +1,6 @@
 //! A cluster whose outputs pass through the checker: it judges them, and notes the moments at which a fault can hurt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::sim_kit::network::LinkQuality;
@@ -52,6 +52,13 @@ pub struct Group<'a> {
     pub latest: BTreeMap<(u64, u64), Sent>,
     /// An estimate of the bytes sent.
     pub traffic: usize,
+    /// The receivers of messages that are no nodes.
+    pub unknown_receivers: BTreeSet<u64>,
+    /// The nodes that a leader catches up before it appends their conf change (Ongaro's thesis, 4.2.1).
+    pub newcomers: BTreeSet<u64>,
+    /// The log before the snapshots of the current call, whose writes are carried out before it applies entries.
+    uncompacted: Vec<Entry>,
+    has_synced: bool,
     /// The moment that each node's next message marks, because it probably reports a write.
     unannounced: BTreeMap<u64, Moment>,
     /// The number of the current election timeout, and the messages before it.
@@ -74,7 +81,10 @@ impl<'a> Group<'a> {
             sent,
             latest: BTreeMap::new(),
             traffic: 0,
-
+            unknown_receivers: BTreeSet::new(),
+            newcomers: BTreeSet::new(),
+            uncompacted: Vec::new(),
+            has_synced: checker.has(DURABLE_WRITES),
             unannounced,
             window,
             last_id: size,
@@ -86,6 +96,7 @@ impl<'a> Group<'a> {
     fn add_node(&mut self, id: u64) -> Checked {
         let delay = self.cluster.world.rng(&format!("delay {id}")).below(LATENCY / 2);
         self.cluster.world.network.set_delay(id, delay);
+        self.unknown_receivers.remove(&id);
         self.cluster.add_node(id)?;
         self.carry_out(id)
     }
@@ -170,7 +181,7 @@ impl<'a> Group<'a> {
         self.request(id, &name, |node, host| node.transfer_leader(host, target))
     }
 
-    /// Proposes to remove a voter, or else to add a new one, which starts when the change is in a log.
+    /// Proposes to remove a voter, or else to add a new one, which starts when a log or a message names it.
     pub fn change_voters(&mut self, id: u64, removed: Option<u64>) -> Checked {
         self.last_id += u64::from(removed.is_none());
         let (kind, node_id) =
@@ -197,6 +208,7 @@ impl<'a> Group<'a> {
         }
         let has_written = matches!(outputs[0], Output::Write(_) | Output::Sync(_));
         let outcome = outputs.into_iter().try_for_each(|output| self.output(id, output));
+        self.uncompacted.clear();
         self.show_state(id);
         outcome?;
         if has_written {
@@ -204,13 +216,21 @@ impl<'a> Group<'a> {
             check_snapshot(&self.cluster.observer, id, &self.cluster.node(id).disk.written.0.snapshot)?;
             self.evidence.check_retained(&self.cluster.observer, id)?;
             for change in Vec::from_iter(self.cluster.node(id).disk.written.0.entries.iter().filter_map(conf_change)) {
-                let is_proposed = self.evidence.changes.contains(&(ConfChangeType::AddNode, change.node_id));
-                if is_proposed && !self.cluster.observer.nodes.contains_key(&change.node_id) {
+                self.newcomers.remove(&change.node_id);
+                if self.awaits_start(change.node_id) {
                     self.add_node(change.node_id)?;
                 }
             }
         }
+        while let Some(&newcomer) = self.unknown_receivers.iter().find(|&&it| self.awaits_start(it)) {
+            self.newcomers.insert(newcomer);
+            self.add_node(newcomer)?;
+        }
         Ok(())
+    }
+
+    fn awaits_start(&self, id: u64) -> bool {
+        self.evidence.changes.contains(&(ConfChangeType::AddNode, id)) && !self.cluster.observer.nodes.contains_key(&id)
     }
 
     fn show_state(&mut self, id: u64) {
@@ -227,7 +247,10 @@ impl<'a> Group<'a> {
             Output::Sync(_) if self.checker.has(DURABLE_WRITES) => {
                 Err(Broken::contract("P-PROTOCOL", "the program declares `durable_writes`, so it must not call `sync`"))
             }
-            Output::Sync(_) => self.cluster.output(id, output),
+            Output::Sync(_) => {
+                self.has_synced = true;
+                self.cluster.output(id, output)
+            }
             Output::Apply(entry) => self.apply(id, entry),
             Output::Restore(snapshot) => {
                 self.moments.push((Moment::Restored, id));
@@ -249,6 +272,9 @@ impl<'a> Group<'a> {
 
     fn write(&mut self, id: u64, mut write: Write) -> Checked {
         write.snapshot = write.snapshot.map(with_sorted_voters);
+        if write.snapshot.is_some() {
+            self.uncompacted.extend_from_slice(&self.cluster.node(id).disk.written.0.entries);
+        }
         let (disk, entries) = (&self.cluster.node(id).disk.written, write.entries.clone());
         let (before, last_term) = (disk.0.hard_state, disk.last_term());
         self.observe(id, "C-LOG", Output::Write(write))?;
@@ -289,18 +315,39 @@ impl<'a> Group<'a> {
     }
 
     fn apply(&mut self, id: u64, entry: Entry) -> Checked {
+        self.apply_compacted_empty_entries(id, entry.index)?;
         let is_first = entry.index > self.cluster.observer.ledger.last_index();
         self.observe(id, "C-APPLY", Output::Apply(entry.clone()))?;
         if !is_first {
             return Ok(());
         }
         self.moments.push((if conf_change(&entry).is_some() { Moment::Reconfigured } else { Moment::Committed }, id));
-        self.evidence.committed(&self.cluster.observer, id, &entry)
+        self.evidence.committed(&self.cluster.observer, id, &entry).map_err(|mut broken| {
+            if !self.has_synced && self.checker.has("restart") {
+                broken.details += "\nno node has called `sync`: if writes need none, declare `durable_writes`";
+            }
+            broken
+        })
+    }
+
+    /// A node may skip empty entries, but the observer finds only those that are still in its log.
+    fn apply_compacted_empty_entries(&mut self, id: u64, end: u64) -> Checked {
+        let (node, ledger) = (self.cluster.node(id), &self.cluster.observer.ledger);
+        let empty = |index: u64| {
+            let committed = (index <= ledger.last_index()).then(|| ledger.entry(index));
+            let entry = committed.or_else(|| self.uncompacted.iter().rfind(|it| it.index == index));
+            entry.filter(|it| it.data.is_empty() && index <= node.disk.written.snapshot_index()).cloned()
+        };
+        let skipped = Vec::from_iter((node.machine.index + 1..end).map_while(empty));
+        skipped.into_iter().try_for_each(|entry| self.observe(id, "C-APPLY", Output::Apply(entry)))
     }
 
     fn send(&mut self, from: u64, mut message: Message) -> Checked {
         self.count_message(from)?;
         let (to, text) = (message.to, (self.checker.describe)(&message));
+        if !self.cluster.observer.nodes.contains_key(&to) {
+            self.unknown_receivers.insert(to);
+        }
         if message.from == 0 {
             message.from = from;
         }

@@ -56,9 +56,11 @@ pub fn recover(group: &mut Group, may_end: MayEnd<Event>) -> Checked {
     }
     recovery.commit()?;
     if recovery.group.checker.has("read") && recovery.admits(Action::Read) {
-        let before = recovery.group.evidence.served_reads;
+        recovery.group.evidence.read_indexes.clear();
         let read = |group: &mut Group, id| group.read(id).and_then(|()| group.propose(id));
-        recovery.wait("C-SERVE", "no node served a read", read, |group, _| group.evidence.served_reads > before)?;
+        recovery.wait("C-SERVE", "no node returned a read index and applied it", read, |group, _| {
+            group.evidence.read_indexes.iter().any(|&(id, index)| group.cluster.have_applied(&[id], index))
+        })?;
     }
     if is_reconfigured && recovery.group.cluster.voters().len() < 7 && recovery.admits(Action::ChangeVoters) {
         let before = recovery.group.cluster.voters();
@@ -146,7 +148,8 @@ impl Recovery<'_, '_> {
             Vec::from_iter(cluster.voters().into_iter().filter(|id| running.contains(id) && !self.absent.contains(id)));
         let entries = voters.iter().flat_map(|&id| &cluster.node(id).disk.written.0.entries);
         let pending = entries.filter(|it| it.index > cluster.observer.ledger.last_index()).filter_map(conf_change);
-        let side = BTreeSet::from_iter(pending.map(|change| change.node_id).chain(voters.clone()));
+        let newcomers = self.group.newcomers.iter().copied().filter(|id| !cluster.observer.ledger.removed.contains(id));
+        let side = BTreeSet::from_iter(pending.map(|change| change.node_id).chain(newcomers).chain(voters.clone()));
         let is_wrong = |&one: &u64, other: &u64| cluster.world.network.is_cut(one, *other) == side.contains(other);
         if voters.iter().any(|voter| running.iter().any(|other| is_wrong(voter, other))) {
             cluster.world.inject(&if side.len() == running.len() {
@@ -167,6 +170,9 @@ impl Recovery<'_, '_> {
                  voters {voters:?}",
                 view.term, view.vote, view.truncated, node.machine.index, view.last
             );
+        }
+        if let Some(id) = self.group.unknown_receivers.first() {
+            details += &format!("\na message went to node {id}, which does not exist: `to` takes an `id` of `start`");
         }
         let suspect = waiting.iter().find(|&&id| cluster.node(id).leads()).unwrap_or(&waiting[0]);
         Broken::stuck(invariant, details).at_node(*suspect)
