@@ -71,6 +71,11 @@ impl Ballast {
         self.keys.range(region.start.clone()..).take_while(|(key, _)| region.contains(key)).count()
     }
 
+    /// Whether the put with this request id was refused, once it has a response.
+    pub fn is_refused(&self, id: u64) -> Option<bool> {
+        self.puts.get(id.checked_sub(FIRST_ID)? as usize)?.is_refused
+    }
+
     /// Records a response, if one of the puts awaits it. `next` is the number of the history's next request.
     pub fn complete(&mut self, id: u64, is_ok: bool, next: usize) -> bool {
         let put = id.checked_sub(FIRST_ID).and_then(|number| self.puts.get_mut(number as usize));

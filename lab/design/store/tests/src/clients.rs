@@ -256,7 +256,20 @@ impl Cluster<'_> {
         Request { id, region_id: region.id, epoch: region.epoch, command }
     }
 
+    /// Whether the write with this request id was refused, once it has a response.
+    fn is_write_refused(&self, store: u64, id: u64) -> Option<bool> {
+        let index = (self.clients.request_id)(id) as usize;
+        let Some(attempt) = self.clients.attempts.get(index) else { return self.ballast.is_refused(id) };
+        let operation = &self.clients.history.records()[index].operation;
+        let is_write = !matches!(operation, Operation::Get { .. } | Operation::Scan { .. });
+        attempt.response.filter(|_| is_write && attempt.store == store).map(|response| response.is_err())
+    }
+
     pub fn on_response(&mut self, store: u64, id: u64, mut response: Result<Reply, Refusal>) -> Checked {
+        if self.is_write_refused(store, id) == Some(response.is_ok()) {
+            let details = format!("store {store} both refuses and acknowledges the write with request id {id}");
+            return Err(Broken::safety("S-ONCE", details));
+        }
         let (next, is_large) = (self.clients.attempts.len(), self.is_large());
         if self.ballast.complete(id, response.is_ok(), next) {
             return Ok(());

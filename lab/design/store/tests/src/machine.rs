@@ -3,7 +3,7 @@
 //! A step runs to its end at once, and leaves a queue of [`Effect`]s. The cluster then plays the queue in virtual time.
 //! A crash discards the rest of the queue, so the store appears to have stopped in the middle of its step.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
@@ -21,6 +21,8 @@ pub const ENGINE_NAMES: [&str; 2] = ["log", "data"];
 /// A bulk write changes this many keys. A key counts once more for each [`BULK_BYTES`] of its value.
 const BULK_KEYS: usize = 48;
 const BULK_BYTES: usize = 16 * 1024;
+/// An engine's consecutive batches of at least this many keys count together. One command changes fewer.
+const CHUNK_KEYS: usize = 8;
 
 type Pairs = BTreeMap<Bytes, Bytes>;
 type Effects = Rc<RefCell<VecDeque<Effect>>>;
@@ -85,7 +87,8 @@ pub struct Machine {
 impl Machine {
     pub fn context(&self, store_id: u64, seed: u64) -> Context {
         let engine = |index: usize| {
-            Rc::new(EngineHandle { index, pairs: self.disks[index].visible.clone(), effects: self.effects.clone() })
+            let pairs = self.disks[index].visible.clone();
+            Rc::new(EngineHandle { index, pairs, effects: self.effects.clone(), chunked_keys: Cell::new(0) })
         };
         Context {
             store_id,
@@ -111,6 +114,7 @@ struct EngineHandle {
     index: usize,
     pairs: Rc<RefCell<Pairs>>,
     effects: Effects,
+    chunked_keys: Cell<usize>,
 }
 
 impl Engine for EngineHandle {
@@ -123,7 +127,9 @@ impl Engine for EngineHandle {
     }
 
     fn write(&self, batch: Vec<Mutation>) {
-        let is_bulk = mutate(&mut self.pairs.borrow_mut(), &batch) >= BULK_KEYS;
+        let keys = mutate(&mut self.pairs.borrow_mut(), &batch);
+        self.chunked_keys.set(if keys < CHUNK_KEYS { 0 } else { self.chunked_keys.get() + keys });
+        let is_bulk = self.chunked_keys.get() >= BULK_KEYS;
         self.effects.borrow_mut().push_back(Effect::Write { engine: self.index, batch, is_bulk });
     }
 

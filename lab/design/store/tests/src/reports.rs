@@ -28,7 +28,7 @@ impl Scheduler {
         let is_reused = earlier.any(|state| self.own_epoch(state.id, state.epoch) == reported.epoch);
         let mut possible = self.regions.values().cloned().chain(self.outcomes().flatten());
         let meant = possible.find(|state| Region { epoch: reported.epoch, ..state.clone() } == *reported)?;
-        (!is_reused && meant.epoch != reported.epoch).then_some(meant.epoch)
+        ((!is_reused || self.accepts_reused_epochs) && meant.epoch != reported.epoch).then_some(meant.epoch)
     }
 
     /// Accepts the result of one request for a current state.

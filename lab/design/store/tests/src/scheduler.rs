@@ -42,6 +42,8 @@ pub struct Scheduler {
     pub states: Vec<Region>,
     /// Each reported state that has a wrong epoch, with the specified one.
     pub aliases: Vec<(Region, Epoch)>,
+    /// Two states may have one epoch, which does no harm in a run without stale requests.
+    pub accepts_reused_epochs: bool,
     /// The reports that no message has confirmed yet, by region and term.
     pub claims: BTreeMap<(u64, u64), BTreeMap<Peer, Region>>,
     wishes: u64,
@@ -60,6 +62,7 @@ impl Scheduler {
             peer_order: None,
             states: regions,
             aliases: Vec::new(),
+            accepts_reused_epochs: false,
             claims: BTreeMap::new(),
             wishes: 0,
         }

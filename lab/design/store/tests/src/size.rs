@@ -24,6 +24,11 @@ const SEEDS: u64 = 50;
 /// The case numbers that are reserved for each size, and the most that a large size uses.
 const CASES: u64 = 20_000;
 const LARGE_CASES: u64 = 40;
+const REGIONS_CASES: u64 = 4;
+/// The small size ends when its failed cases have taken this many steps, which is half of what the harness allows.
+/// As there, each counts for a few more.
+const FAILED_STEPS: u64 = 200_000;
+const STEPS_OF_A_START: u64 = 500;
 /// Where the keys of a scenario end, and those of its neighbouring regions start.
 const NEIGHBOURS: &str = "z";
 /// A key before the ballast and one after it, which no scenario names.
@@ -64,6 +69,7 @@ pub fn at_each_size(
 ) -> impl Fn(&mut World<Event>, u64) -> Checked<bool> {
     // Only a run shows that its case is the last of its size.
     let last = Cell::new(u64::MAX);
+    let (last_failed, failed_steps) = (Cell::new(None), Cell::new(0));
     move |world, case| {
         let Some(&size) = Size::ALL.get((case / CASES) as usize) else { return Ok(false) };
         if case > last.get() && case / CASES == last.get() / CASES {
@@ -73,7 +79,16 @@ pub fn at_each_size(
             world.reseed(world.seed() / SEEDS * SEEDS + size as u64);
         }
         let outcome = scenario(world, case % CASES);
-        if matches!(outcome, Ok(false)) || size != Size::Small && case % CASES + 1 >= LARGE_CASES {
+        // The harness repeats a failed case for its report.
+        if outcome.is_err() && last_failed.replace(Some(case)) != Some(case) {
+            failed_steps.set(failed_steps.get() + world.steps() + STEPS_OF_A_START);
+        }
+        let is_exhausted = match size {
+            Size::Small => failed_steps.get() >= FAILED_STEPS,
+            Size::Regions => case % CASES + 1 >= REGIONS_CASES,
+            Size::Keys | Size::Inputs => case % CASES + 1 >= LARGE_CASES,
+        };
+        if matches!(outcome, Ok(false)) || is_exhausted {
             last.set(case);
         }
         outcome.map(|_| true)

@@ -193,7 +193,9 @@ impl Cluster<'_> {
                 cluster.scheduler.leader(*id) == Some(store) || cluster.wire.has_caught_up(*id, *peer)
             })
         };
-        for _ in 0..5 {
+        for attempt in 0..5 {
+            // A longer election timeout than specified is no stall.
+            let election = ELECTION << attempt;
             self.unblock();
             if !self.run_until(PATIENCE, has_caught_up)? {
                 return Err(self.stuck_at(
@@ -207,12 +209,12 @@ impl Cluster<'_> {
             }
             if !self.sent.is_empty() {
                 self.block(|_| true);
-                self.run_for(ELECTION + TICK)?;
+                self.run_for(election + TICK)?;
                 self.unblock();
             }
             self.frozen = self.stores().into_iter().filter(|&other| other != store).collect();
             let terms = self.scheduler.leaders.clone();
-            let is_elected = self.run_until(4 * ELECTION, leads)?;
+            let is_elected = self.run_until(election.max(4 * ELECTION), leads)?;
             self.frozen.clear();
             if is_elected && self.scheduler.leaders != terms {
                 return self.run_for(TICK);

@@ -11,10 +11,13 @@ use crate::workload::{Kind, VALUE_BYTES};
 
 /// Several times as many as a log may hold.
 const WRITES: usize = 200;
+/// Log GC that has not started after this many counts as missing.
+const MOST_WRITES: usize = 4_200;
 
 /// Uses the feature of `milestone`, and then reads and writes on stores that only that feature has prepared.
 pub fn run(setup: Setup, milestone: u32) -> Checked {
     let mut cluster = setup.one_region(if milestone == 3 { 4 } else { 3 }, 3)?;
+    cluster.scheduler.accepts_reused_epochs = true;
     cluster.execute_all(Kind::Put, &["b", "w"])?;
     match milestone {
         1 => {
@@ -36,17 +39,24 @@ pub fn run(setup: Setup, milestone: u32) -> Checked {
 }
 
 fn compact_and_catch_up(cluster: &mut Cluster) -> Checked {
-    cluster.execute_all(Kind::Put, &["b"; WRITES])?;
-    let compacted = VALUE_BYTES..WRITES * VALUE_BYTES;
-    let has_shrunk = |cluster: &Cluster| cluster.machines.values().any(|it| compacted.contains(&it.bytes()));
-    if !cluster.run_until(PATIENCE, has_shrunk)? {
-        return Err(cluster.stuck("D-SPACE", format!("each store holds all {WRITES} values of one key, or none")));
+    let mut writes = 0;
+    loop {
+        cluster.execute_all(Kind::Put, &["b"; WRITES])?;
+        writes += WRITES;
+        let compacted = VALUE_BYTES..writes * VALUE_BYTES;
+        let has_shrunk = |cluster: &Cluster| cluster.machines.values().any(|it| compacted.contains(&it.bytes()));
+        if cluster.run_until(if writes < MOST_WRITES { ELECTION } else { PATIENCE }, has_shrunk)? {
+            break;
+        }
+        if writes >= MOST_WRITES {
+            return Err(cluster.stuck("D-SPACE", format!("each store holds all {writes} values of one key, or none")));
+        }
     }
     // Store 3 is away long enough that no snapshot is sent to it and lost.
     cluster.isolate(3);
     cluster.frozen.insert(3);
     cluster.run_for(2 * ELECTION)?;
-    cluster.execute_all(Kind::Put, &["w"; WRITES])?;
+    cluster.execute_all(Kind::Put, &vec!["w"; writes])?;
     cluster.pause_for_log_gc()?;
     cluster.heal()?;
     cluster.elect(3)

@@ -56,6 +56,11 @@ fn start_unusual(setup: Setup) -> Checked<Cluster> {
     cluster.clients.request_id = if rng.chance(500) { u64::reverse_bits } else { |number| !number };
     cluster.clients.workload.keys = keys.into_iter().collect();
     cluster.clients.workload.has_any_values = true;
+    if cluster.world.seed() % 4 != 3 {
+        // No peer leads yet. A store that shortens ids later acknowledges this refused write instead of another.
+        let (region, key) = (cluster.scheduler.region_of(&bounds[1]).clone(), bounds[1].clone());
+        cluster.submit_together(1, &region, vec![Operation::Delete { key }])?;
+    }
     cluster.elect(1)?;
     // Clients also use the keys of the store's own records, whole or without a prefix.
     for disk in &cluster.machines[&1].disks {

@@ -333,13 +333,26 @@ pub fn removed_and_added_again(setup: Setup) -> Checked {
 pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 2)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
+    // A successor's id is larger, but not in its low bits.
+    let first = u64::from(u32::MAX);
+    let has_successor = cluster.world.seed().is_multiple_of(5);
+    if has_successor {
+        cluster.scheduler.last_id = first - 1;
+    }
     cluster.change(1, Goal::Add(3))?;
     cluster.change(1, Goal::Transfer(3))?;
     cluster.change(1, Goal::Transfer(1))?;
     let old = cluster.recorded(|sent: &Envelope| sent.to.store == 3);
     if !old.iter().any(|sent| is(sent, MsgSnapshot)) {
         let details = "the new peer on store 3 was not initialised by a MsgSnapshot";
-        cluster.world.record(Broken::contract("L-SNAPSHOT", details).rule("store-46").at_node(3));
+        cluster.world.record(Broken::contract("L-SNAPSHOT", details).rule("store-71").at_node(3));
+    }
+    if has_successor {
+        cluster.phase("replaces the peer first, so that its successor's tombstone must rule out both");
+        cluster.block(move |sent| sent.from.id == first || sent.to.id == first);
+        for goal in [Goal::Remove(3), Goal::Add(3), Goal::Transfer(3), Goal::Transfer(1)] {
+            cluster.change(1, goal)?;
+        }
     }
     cluster.change(1, Goal::Remove(3))?;
     cluster.await_space(3)?;
@@ -376,7 +389,7 @@ pub fn crash_during_destruction(setup: Setup, case: u64) -> Checked<bool> {
         cluster.outgrow_log(&["b"])?;
     }
     let removal = cluster.scheduler.plan(1, Goal::Remove(3));
-    let has_crashed = cluster.crash_during(case, |cluster| {
+    let has_crashed = cluster.crash_during_change(case, Some(Goal::Remove(3)), |cluster| {
         cluster.send_admin(2, std::slice::from_ref(&removal))?;
         cluster.run_until(3 * ELECTION, |cluster| cluster.crash_point.is_none() || cluster.fits(3))?;
         cluster.run_until(TICK / 10, |cluster| cluster.crash_point.is_none())?;
@@ -396,7 +409,7 @@ pub fn crash_during_destruction(setup: Setup, case: u64) -> Checked<bool> {
 pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
     let mut cluster = setup.one_region(3, 2)?;
     cluster.execute_all(Kind::Put, &KEYS[..4])?;
-    let has_crashed = cluster.crash_during(case, |cluster| {
+    let has_crashed = cluster.crash_during_change(case, Some(Goal::Add(3)), |cluster| {
         for (goal, &kind) in [Goal::Add(3), Goal::Remove(2), Goal::Remove(3)].into_iter().zip(WRITES) {
             cluster.change(1, goal)?;
             cluster.execute(kind, "e")?;

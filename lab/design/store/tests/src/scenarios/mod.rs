@@ -23,6 +23,7 @@ use eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResp
 use store_interface::{Envelope, Epoch, Peer, Region};
 
 use crate::cluster::{Cluster, CrashPoint, ELECTION, Event, LOSE_ALL, Solution, TICK};
+use crate::scheduler::Goal;
 use crate::size::{Occasion, Size, add_neighbours};
 use crate::wire::{holds, is};
 use crate::workload::{Kind, READS, VALUE_BYTES, WRITES, pick};
@@ -157,15 +158,36 @@ impl Cluster<'_> {
     /// Runs `part` with the crash that `case` selects: one of four kinds, before one of the writes and syncs. Returns
     /// whether there is a further case. A large run tries only the crashes around bulk writes, and one at the end.
     fn crash_during(&mut self, case: u64, part: impl FnOnce(&mut Self) -> Checked) -> Checked<bool> {
+        self.crash_during_change(case, None, part)
+    }
+
+    /// The same for a `part` that starts with `goal` for region 1, whose request then shares the step of many inputs.
+    fn crash_during_change(
+        &mut self,
+        case: u64,
+        goal: Option<Goal>,
+        part: impl FnOnce(&mut Self) -> Checked,
+    ) -> Checked<bool> {
         let kinds = [(LOSE_ALL, true), (LOSE_ALL, false), ([true, false], false), ([false, true], false)];
-        let case = if self.size == Size::Regions { self.rng.below(400) } else { case };
+        let case = match (self.size, case) {
+            (Size::Regions, 0) => self.rng.below(400),
+            (Size::Regions, _) => {
+                // The neighbours' puts would use up the crash point before `part` writes anything.
+                self.occasions = None;
+                self.rng.within(12 * (case - 1).pow(2)..=12 * case.pow(2) - 1)
+            }
+            _ => case,
+        };
         let (survival, of_all_stores) = kinds[case as usize % kinds.len()];
         self.crash_point = Some(match self.size {
             Size::Keys | Size::Inputs => CrashPoint { after: case, survival: None, of_all_stores: false },
             _ => CrashPoint { after: case / kinds.len() as u64, survival: Some(survival), of_all_stores },
         });
         let repeats = self.second_crash.is_some();
-        self.add_inputs(Occasion::Crash, "b")?;
+        match goal.filter(|_| self.size == Size::Inputs).map(|goal| self.scheduler.plan(1, goal)) {
+            Some(admin) => self.send_admin(self.scheduler.leader(1).unwrap_or(1), &[admin])?,
+            None => self.add_inputs(Occasion::Crash, "b")?,
+        }
         self.occasions = None;
         part(self)?;
         self.run_for(2 * TICK)?;
@@ -173,7 +195,7 @@ impl Cluster<'_> {
         if self.is_large() && !has_crashed {
             self.restart_all()?;
         }
-        Ok(has_crashed && self.size != Size::Regions)
+        Ok(has_crashed || self.size == Size::Regions)
     }
 
     /// Lets stores 1 and 2, which must be unable to reach each other, campaign in the same term, while their vote

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use design_harness::{Checked, MILLISECOND};
+use design_harness::{Broken, Checked, MILLISECOND};
 use eraftpb::MessageType::{MsgAppend, MsgSnapshot};
 use store_interface::Envelope;
 
@@ -16,15 +16,20 @@ impl Cluster<'_> {
     /// has not forced log GC.
     pub(super) fn await_snapshot(&mut self, region_id: u64, store: u64) -> Checked<Option<Rc<Envelope>>> {
         let matches = |sent: &Envelope| is(sent, MsgSnapshot) && (sent.region_id, sent.to.store) == (region_id, store);
-        if self.is_large() || self.is_oversized {
-            return self.await_message(2 * ELECTION, matches);
+        let snapshot = self.await_message(2 * ELECTION, matches)?;
+        if snapshot.is_some() || self.is_large() || self.is_oversized {
+            return Ok(snapshot);
         }
         let what = format!(
             "no MsgSnapshot of region {region_id} is sent to store {store}, whose peer is new or has missed more \
              writes than a log may hold.\nThe space limit also applies to entries that are only in memory"
         );
-        let snapshot = self.await_message(PATIENCE, matches)?;
         let leader = self.scheduler.leader(region_id).unwrap_or(1);
+        if self.region(region_id).peer_on(store).is_some_and(|peer| self.wire.has_caught_up(region_id, peer)) {
+            self.world.record(Broken::contract("L-SNAPSHOT", what).rule("store-71").at_node(leader));
+            return Ok(None);
+        }
+        let snapshot = self.await_message(PATIENCE - 2 * ELECTION, matches)?;
         snapshot.map(Some).ok_or_else(|| self.stuck_at(leader, "L-SNAPSHOT", what))
     }
 }

@@ -362,7 +362,7 @@ pub fn removed_before_the_split(setup: Setup, case: u64) -> Checked<bool> {
 pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
     let mut cluster = setup.one_region(3, 3)?;
     cluster.execute_all(Kind::Put, &["b", "t", "w"])?;
-    let has_crashed = cluster.crash_during(case, |cluster| {
+    let has_crashed = cluster.crash_during_change(case, Some(Goal::Split(b"n")), |cluster| {
         cluster.split("n")?;
         cluster.execute(Kind::Swap, "w")?;
         cluster.execute(Kind::Put, "b")?;
