@@ -268,7 +268,8 @@ impl Cluster<'_> {
     pub fn on_response(&mut self, store: u64, id: u64, mut response: Result<Reply, Refusal>) -> Checked {
         if self.is_write_refused(store, id) == Some(response.is_ok()) {
             let details = format!("store {store} both refuses and acknowledges the write with request id {id}");
-            return Err(Broken::safety("S-ONCE", details));
+            self.world.record(Broken::safety("S-ONCE", details).at_node(store));
+            return Ok(());
         }
         let (next, is_large) = (self.clients.attempts.len(), self.is_large());
         if self.ballast.complete(id, response.is_ok(), next) {
