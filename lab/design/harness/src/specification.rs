@@ -88,7 +88,7 @@ fn statement(text: &str) -> String {
     let Some(start) = lines.iter().rposition(|line| item(line).is_some()) else { return since_last_rule(block) };
     let lead_in = blocks.next().filter(|it| it.ends_with(':')).map(|it| it.replace('\n', " ")).unwrap_or_default();
     let whole = lines[start..].join(" ");
-    let lead_in = lead_in.rsplit(". ").next().unwrap_or_default();
+    let lead_in = lead_in.rsplit(". ").next().filter(|it| it.contains(' ')).unwrap_or_default();
     format!("{lead_in} {}", since_last_rule(item(&whole).unwrap_or_default()))
 }
 

@@ -5,9 +5,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Run, complaint, report::shortened};
-use crate::scoring::{Cause, Charge, Score};
+use crate::scoring::{Cause, Charge, Class, Score};
 
-/// How many causes with a cost are shown in full.
+/// How many causes with a cost are shown in full. Harmful ones always are.
 const IN_FULL: usize = 3;
 /// The lines of a full and of a short report, besides the node's last inputs and the commands.
 const FULL: usize = 30;
@@ -64,7 +64,8 @@ impl Losses {
         let (mut paragraphs, mut charged) = (Vec::new(), 0);
         for (number, charge) in (1..).zip(&self.causes) {
             charged += usize::from(charge.cost > 0);
-            let is_full = charge.cost > 0 && charged <= IN_FULL || charge.tests.first() == next;
+            let is_full = charge.cost > 0 && (charged <= IN_FULL || charge.cause.class != Class::Conformance)
+                || charge.tests.first() == next;
             paragraphs.push(describe(number, charge, is_full));
         }
         paragraphs.extend(self.uncredited.iter().enumerate().map(|(at, it)| it.describe(at == 0)));

@@ -63,8 +63,16 @@ impl Observer {
             // A pre-vote promises nothing, so only scripted tests judge it.
             return Ok(());
         }
-        self.check_durable(id, message)?;
         let is_grant = message.msg_type() == MsgRequestVoteResponse && !message.reject;
+        let requests = &self.nodes[&id].eligible;
+        // A candidate that has campaigned again can no longer win the earlier term.
+        if is_grant && requests.iter().any(|&(term, from)| from == message.to && term > message.term) {
+            if requests.contains(&(message.term, message.to)) {
+                return Ok(());
+            }
+            return self.record(violation("D-MESSAGE", "raft-3", message, "the request had a later term"));
+        }
+        self.check_durable(id, message)?;
         if is_grant || message.msg_type() == MsgRequestVote {
             self.sent_vote(id, message.term, if is_grant { message.to } else { id })?;
         }
@@ -93,6 +101,10 @@ impl Observer {
                 let reason = format!("its log ends with index {} of term {}", node.view.last, log.last_term());
                 let is_modest = (message.log_term, message.index) < (log.last_term(), node.view.last);
                 self.record(violation("D-MESSAGE", if is_modest { "raft-3" } else { "raft-34" }, message, reason))
+            }
+            // A candidate that sends one takes itself for the leader.
+            MsgHeartbeat if node.view.role == PeerRole::Follower && node.view.vote != id && leader.is_some() => {
+                self.record(violation("D-MESSAGE", "raft-5", message, "it does not lead"))
             }
             // Any node may start an election at any time.
             MsgTimeoutNow if !node.leads() => {

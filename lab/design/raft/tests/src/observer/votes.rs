@@ -60,13 +60,17 @@ impl Observer {
     }
 
     pub(super) fn acts_as_leader(&mut self, id: u64) -> Checked {
+        let has_no_rival_vote = self.sent_votes.get(&(id, self.nodes[&id].view.term)).is_none_or(|&vote| vote == id);
         let node = self.node(id);
         if node.leads() {
             return Ok(());
         }
         let term = node.view.term;
         let granted = node.votes.iter().filter(|vote| vote.0 == term).map(|vote| vote.1);
-        let votes: Vec<u64> = granted.chain((node.view.vote == id).then_some(id)).collect();
+        // A candidate may have cleared its vote, as long as no rival has got it.
+        let has_own =
+            node.view.vote == id || node.view.vote == 0 && node.view.role == PeerRole::Candidate && has_no_rival_vote;
+        let votes: Vec<u64> = granted.chain(has_own.then_some(id)).collect();
         let elect = |votes: &[u64]| {
             let has_majority = |all: &[u64]| all.iter().filter(|voter| votes.contains(voter)).count() > all.len() / 2;
             has_majority(&node.electorate) || has_majority(&node.machine.voters)

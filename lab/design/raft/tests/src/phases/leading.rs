@@ -53,7 +53,8 @@ pub fn takes_requests(script: &mut Script) -> Checked {
         script
             .tolerate(|script| script.forbid("raft-119", "ignore MsgReadIndex unless it leads", SOON, is_reaction))?;
     }
-    Ok(())
+    // This call may end the transfer or be ignored.
+    if transfers(script) { script.cluster.transfer_leader(NODE, NODE) } else { Ok(()) }
 }
 
 /// Random peers that are a bare majority with the node.

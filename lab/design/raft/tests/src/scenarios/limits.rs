@@ -20,15 +20,17 @@ pub fn run(world: &mut World<Event>, start: Start, milestone: u64, case: usize) 
 fn load(mut cluster: Cluster, milestone: u64) -> Checked {
     let mut connected = cluster.voters();
     let mut leader = cluster.replicate(&connected, 1)?;
-    // Leaders are cut off with long, uncommitted logs until a bare majority is left.
-    for _ in 0..(connected.len() - 1) / 2 {
+    // Leaders are cut off with long, uncommitted logs. In groups of up to five, a bare majority is left.
+    for _ in 0..[0, 0, 1, 1, 2, 1, 1][connected.len() - 1] {
         connected.retain(|&id| id != leader);
         cluster.world.network.partition(&connected.iter().copied().collect(), &IDS);
         (0..BURST).try_for_each(|_| cluster.must_propose(leader).map(drop))?;
         leader = cluster.replicate(&connected, 1)?;
     }
-    for _ in 0..BURSTS {
-        let index = (0..BURST).try_fold(0, |_, _| cluster.must_propose(leader))?;
+    // A leader may send a silent follower its whole log with each proposal, and hold those messages for its sync. Further
+    // whole bursts would take a gigabyte.
+    for count in [BURST].into_iter().chain([BURST / 10; (BURSTS as usize - 1) * 10]) {
+        let index = (0..count).try_fold(0, |_, _| cluster.must_propose(leader))?;
         cluster.await_applied(&connected, index)?;
     }
     if milestone >= 7 {
