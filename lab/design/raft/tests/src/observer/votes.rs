@@ -73,7 +73,7 @@ impl Observer {
         let votes: Vec<u64> = granted.chain(has_own.then_some(id)).collect();
         let elect = |votes: &[u64]| {
             let has_majority = |all: &[u64]| all.iter().filter(|voter| votes.contains(voter)).count() > all.len() / 2;
-            has_majority(&node.electorate) || has_majority(&node.machine.voters)
+            node.machine.voters == [id] || has_majority(&node.electorate) || has_majority(&node.machine.voters)
         };
         if !elect(&votes) {
             let details = format!(

@@ -75,10 +75,11 @@ pub fn counts_each_vote_once(world: &mut World<Event>, start: Start) -> Checked 
         script.idle(SOON)?;
         earlier = term;
     }
-    // Neither a rival nor its denial ends an election that the node can still win.
+    // Neither a rival nor the copies of its denial end an election that the node can still win.
     if let [_, .., rival] = *others {
         script.send(message(MsgRequestVote, rival, script.term));
-        script.send(Message { reject: true, ..message(MsgRequestVoteResponse, rival, script.term) });
+        let denial = Message { reject: true, ..message(MsgRequestVoteResponse, rival, script.term) };
+        peers.iter().for_each(|_| script.send(denial.clone()));
         script.step()?;
     }
     script.grant(&others[..1])?;
