@@ -97,7 +97,8 @@ fn each_part_comes_with_its_release_and_stays() {
     let languages = Language::all().unwrap();
     for name in tree::files().unwrap().iter().filter(|name| name.starts_with("docs/lab/design/")) {
         let page = name.trim_start_matches("docs/lab/design/").trim_end_matches(".md");
-        let is_for_a_language = page == "protocol" || languages.iter().any(|language| language.name == page);
+        let is_for_a_language =
+            ["protocol", "checker"].contains(&page) || languages.iter().any(|language| language.name == page);
         assert!(first_with(name).is_some() || is_for_a_language, "no release has {name}; add it to track.toml");
     }
     for pair in RELEASES.windows(2) {

@@ -16,6 +16,10 @@ pub const LONGEST_TIMEOUT: u64 = (2 * ELECTION_TICKS + 2) * TICK;
 impl Cluster<'_> {
     /// The report that `what` did not happen.
     pub fn stuck(&self, rule: &'static str, what: impl AsRef<str>) -> Broken {
+        // Roles are derived from messages, which such an observer ignores.
+        if self.observer.only_outcomes {
+            return Broken::stuck(rule, what.as_ref());
+        }
         let broken = Broken::stuck(rule, format!("{}\n{}", what.as_ref(), self.describe()));
         broken.at_node(self.world.leader.or(self.running().first().copied()).unwrap_or(0))
     }

@@ -103,7 +103,7 @@ impl Observer {
                 self.record(violation("D-MESSAGE", if is_modest { "raft-3" } else { "raft-34" }, message, reason))
             }
             // A candidate that sends one takes itself for the leader.
-            MsgHeartbeat if node.view.role == PeerRole::Follower && node.view.vote != id && leader.is_some() => {
+            MsgHeartbeat if node.view.role == PeerRole::Follower && leader.is_some_and(|it| it != id) => {
                 self.record(violation("D-MESSAGE", "raft-5", message, "it does not lead"))
             }
             // Any node may start an election at any time.

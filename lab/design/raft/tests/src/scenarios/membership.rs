@@ -13,6 +13,9 @@ use crate::workload::{ALL_FAULTS, Request};
 
 /// The commit invariants check that the leader waits for the majority that is in force.
 pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Checked {
+    if world.seed() % 5 == 1 {
+        return shrinks_under_its_successor(Script::new(world, start, &[1, 2, 3, 4, 5])?);
+    }
     let mut script = Script::new(world, start, &[1, 2, 3])?;
     script.elect(&[2])?;
     script.expect_empty_entry(1)?;
@@ -48,6 +51,19 @@ pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Ch
     script.clear();
     let is_active = |sent: &Message| matches!(sent.msg_type(), MsgAppend | MsgHeartbeat | MsgRequestVote);
     script.forbid("raft-106", "neither lead nor campaign after it has applied its own removal", TIMEOUT, is_active)
+}
+
+/// Removals turn a minority that had acknowledged the node's entries into a majority. D-COMMIT fails if it counts them.
+fn shrinks_under_its_successor(mut script: Script) -> Checked {
+    script.elect(&[2, 3])?;
+    let last = (0..4).try_fold(0, |_, _| script.cluster.must_propose(NODE))?;
+    script.acknowledge(2, last)?;
+    let term = script.term + 1;
+    let successor = Peer::new(3, term, &[term; 5]).changing(2, RemoveNode, 5).changing(3, RemoveNode, 4);
+    script.commit(&successor, 3);
+    script.replicate(successor.append(0, 5, 3), &[5], "for its new leader")?;
+    script.expect_applied("raft-59", 3, "as the leader's commit index")?;
+    script.idle(SOON)
 }
 
 pub fn joins_a_group(world: &mut World<Event>, start: Start) -> Checked {
