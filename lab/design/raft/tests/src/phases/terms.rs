@@ -37,7 +37,8 @@ pub fn votes(script: &mut Script) -> Checked {
 pub fn adopts(script: &mut Script, kind: MessageType) -> Checked {
     let term = script.node().view.term + 10;
     let plain = Message {
-        reject: matches!(kind, MsgRequestVoteResponse | MsgRequestPreVoteResponse),
+        reject: matches!(kind, MsgRequestVoteResponse | MsgRequestPreVoteResponse)
+            || kind == MsgAppendResponse && script.cluster.rng.chance(500),
         ..message(kind, 3, term)
     };
     script.send(if kind == MsgReadIndex { read_request(3, term, "from a later term") } else { plain });
