@@ -99,7 +99,11 @@ impl Observer {
         }
         let (log, term) = (&node.disk.written, node.view.term);
         let replicated = (committed + 1..=log.last_index()).take_while(|&index| node.is_on_majority(index)).last();
-        let Some(last) = replicated.filter(|&index| log.term_at(index) == Some(term)) else { return Ok(()) };
+        // No other leader can replace the only voter's entries of earlier terms.
+        let is_alone = || node.machine.voters == [id] && node.pending_conf_changes().is_empty();
+        let Some(last) = replicated.filter(|&index| log.term_at(index) == Some(term) || is_alone()) else {
+            return Ok(());
+        };
         if committed > 0 && !log.holds(committed, self.ledger.entry(committed).term) {
             let details = format!("node {id}, the leader of term {term}, lacks the committed entry {committed}");
             return Err(Broken::safety("R-COMPLETE", details));

@@ -173,7 +173,10 @@ fn send_snapshot(script: &mut Script) -> Checked {
         }
         script.take(|sent| sent.msg_type() == MsgSnapshot && sent.to == 4)
     })?;
-    script.require("raft-78", "send a snapshot to node 4, which needs compacted entries", snapshot.is_some())?;
+    // A leader that still has those entries in memory stalls no follower.
+    let has_sent_entries = script.take(|sent| (sent.msg_type(), sent.to, sent.index) == (MsgAppend, 4, 0)).is_some();
+    let rule = if has_sent_entries { "raft-76" } else { "raft-78" };
+    script.require(rule, "send a snapshot to node 4, which needs compacted entries", snapshot.is_some())?;
     script.idle(SOON)
 }
 
