@@ -41,7 +41,7 @@ for option in -pre-vote=false -pre-vote=true; do
   export PROGRAM="${out@Q}/unmodified $option"
   check_raft
   "$tester" test-project design-mixed
-  # A test stops at its first failure, which could hide others.
+  # A test stops at its first breach of safety, which could hide others.
   say "the library with the fix, $option"
   PROGRAM="${out@Q}/fixed $option"
   for name in "${STALE_READS[@]}"; do

@@ -90,6 +90,7 @@ impl Observer {
         }
         (node.view.role, node.view.leader) = (PeerRole::Leader, id);
         self.leaders.insert(term, id);
-        Ok(())
+        // The only voter is a majority at once.
+        self.count_replicas(id)
     }
 }
