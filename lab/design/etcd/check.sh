@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../../.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-readonly MODULE=lab/design/etcd STALE_READS=(m7_reads_are_fresh_raft m7_reads_under_faults_raft)
+readonly MODULE=lab/design/etcd STALE_READS=(m7_reads_are_fresh_raft)
 
 scripts/setup.sh lint-go # the library needs a newer Go than students do
 PATH=$(linters_folder)/bin:$PATH
