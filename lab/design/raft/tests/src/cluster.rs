@@ -64,7 +64,7 @@ pub struct Cluster<'a> {
     pub(crate) captured: Vec<Message>,
     /// During a search, the messages and syncs that wait for it instead of the world, with their causes in the trace.
     pub(crate) held: Option<Vec<(EventId, Event)>>,
-    /// If set, it collects the outputs of nodes, and its owner has them carried out.
+    /// If set, it collects the outputs of nodes, and its owner executes them.
     pub(crate) intercepted: Option<Vec<Output>>,
     pub(crate) size: Size,
     /// Of 1000 `MsgAppend`s, how many arrive with only their first entries.

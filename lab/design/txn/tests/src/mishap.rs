@@ -236,7 +236,7 @@ impl Sim {
         let message = if envelope.response.is_some() { "response" } else { "request" };
         let fate = match transit {
             Transit::Normal => "arrives".to_owned(),
-            Transit::ShardCrashes => "is under way when its shard crashes,".to_owned(),
+            Transit::ShardCrashes => "is in flight when its shard crashes,".to_owned(),
             Transit::Lost => "is lost".to_owned(),
             Transit::AllLost => "and all later messages are lost".to_owned(),
             Transit::LinkLost => "and all later messages on its link are lost".to_owned(),

@@ -56,7 +56,7 @@ pub struct Group<'a> {
     pub unknown_receivers: BTreeSet<u64>,
     /// The nodes that a leader catches up before it appends their conf change (Ongaro's thesis, 4.2.1).
     pub newcomers: BTreeSet<u64>,
-    /// The log before the snapshots of the current call, whose writes are carried out before it applies entries.
+    /// The log before the snapshots of the current call, whose writes take effect before it applies entries.
     uncompacted: Vec<Entry>,
     has_synced: bool,
     /// The moment that each node's next message marks, because it probably reports a write.

@@ -3,7 +3,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `group` | the cluster, with opaque messages and the program's own timeouts |
-//! | `tactics`, `adversary` | which faults and requests a run has, and how each is carried out |
+//! | `tactics`, `adversary` | which faults and requests a run has, and how each is executed |
 //! | `evidence` | safety, judged by what nodes write, apply and read |
 //! | `recovery` | liveness, judged after the faults have ended |
 //!

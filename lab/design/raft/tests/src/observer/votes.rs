@@ -14,7 +14,7 @@ impl Observer {
         let view = &self.nodes[&id].view;
         let (term, now) = (view.term, view.vote);
         let details = format!("node {id} changed its vote in term {term} from {before} to {now}");
-        self.judge_second_vote(id, term, (before, now), details)
+        self.judge_second_vote(id, term, before, details)
     }
 
     /// The node has sent its vote for a candidate, which is itself in a request.
@@ -25,13 +25,13 @@ impl Observer {
         }
         self.sent_votes.insert((id, term), candidate);
         let details = format!("node {id} voted for both node {first} and node {candidate} in term {term}");
-        self.judge_second_vote(id, term, (first, candidate), details)
+        self.judge_second_vote(id, term, first, details)
     }
 
-    fn judge_second_vote(&mut self, id: u64, term: u64, (first, second): (u64, u64), details: String) -> Checked {
+    fn judge_second_vote(&mut self, id: u64, term: u64, first: u64, details: String) -> Checked {
         let leader = self.leaders.get(&term).copied();
         // A leader keeps its majority unless one of its own voters leaves it.
-        let is_spare = leader.map_or(first == id, |leader| leader != first || leader == second);
+        let is_spare = leader.map_or(first == id, |leader| leader != first);
         if is_spare || self.nodes[&id].disk.written.last_term() >= term {
             return self.record(Broken::contract("R-VOTE", details).rule("raft-37"));
         }
