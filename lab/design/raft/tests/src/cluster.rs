@@ -247,8 +247,13 @@ impl<'a> Cluster<'a> {
                 let token = self.observer.synced(id)?;
                 self.call(id, |node, host| node.synced(host, token))
             }
-            Step::Event(Event::Deliver(message)) if self.running.contains_key(&message.to) => {
+            Step::Event(Event::Deliver(mut message)) if self.running.contains_key(&message.to) => {
                 self.observer.received(&message)?;
+                if self.observer.is_late_and_termless(&message) {
+                    message.term = 0;
+                    let what = "gets that message without its term, as the solution sends such messages";
+                    self.world.note("termless", message.to, GROUP, vec![("what", what.into())]);
+                }
                 self.call(message.to, |node, host| node.receive(host, *message))
             }
             Step::Event(Event::Deliver(message)) => {

@@ -114,13 +114,15 @@ impl Cluster<'_> {
             return Ok(());
         }
         let late = self.stuck("L-CONF", format!("the test waited {} ms for {what}", LONGEST_TIMEOUT / MILLISECOND));
-        for _ in 0..3 {
+        for retries_left in (0..=3).rev() {
             let leader = self.await_stable_leader()?;
             if leader == target {
                 self.record(late.rule("raft-97"));
                 return Ok(());
             }
-            self.transfer_leader(leader, target)?;
+            if retries_left > 0 {
+                self.transfer_leader(leader, target)?;
+            }
         }
         Err(late.rule("raft-131"))
     }

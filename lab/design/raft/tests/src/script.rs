@@ -329,6 +329,30 @@ impl<'a> Script<'a> {
         if self.node().disk.written.holds(end.0, end.1) { self.tolerate_in_term(term, asked) } else { asked }
     }
 
+    /// The node must acknowledge one of `indexes` for the leader's snapshot at `index`, and keep the leader's entries
+    /// after it. The disk keeps them in any case, so only a probe shows whether the node still knows them.
+    pub fn install(&mut self, leader: &Peer, index: u64, indexes: &[u64], why: &str) -> Checked {
+        let log = &self.node().disk.written;
+        let shared = leader.log[index as usize..].iter().rfind(|entry| log.term_at(entry.index) == Some(entry.term));
+        let shared = shared.map(|entry| entry.index);
+        let before = self.rejects_probe(leader, shared)?;
+        let rule = if index <= self.node().view.commit { "raft-83" } else { "raft-84" };
+        self.replicate(self.snapshot(leader, index), indexes, why)?;
+        let has_forgotten = before == Some(false) && self.rejects_probe(leader, shared)? == Some(true);
+        self.require(rule, &format!("keep the acknowledged entries after a snapshot at index {index}"), !has_forgotten)
+    }
+
+    /// Whether the node rejects an empty `MsgAppend` at `index`, if there is an index and the node responds.
+    fn rejects_probe(&mut self, leader: &Peer, index: Option<u64>) -> Checked<Option<bool>> {
+        let Some(index) = index else { return Ok(None) };
+        self.clear();
+        self.send(leader.append(index, index, self.node().view.commit));
+        let is_response = |sent: &&Message| {
+            (sent.msg_type(), sent.term) == (MsgAppendResponse, leader.term) && (sent.reject || sent.index >= index)
+        };
+        self.poll(SOON, |script| script.inbox.iter().find(is_response).map(|response| response.reject))
+    }
+
     pub fn expect_rejection(&mut self, append: Message, hint: u64, hint_term: u64) -> Checked {
         let (term, expected) = (append.term, (true, append.index, hint, hint_term));
         let must = format!("reject index {} with reject_hint {hint} and log_term {hint_term}", append.index);

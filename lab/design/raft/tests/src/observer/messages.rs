@@ -151,11 +151,33 @@ impl Observer {
                 record("raft-3", message, "`term` must be the sender's term, which is at least 1");
                 let of_request = node.response_terms.get(&message.to).filter(|_| RESPONSES.contains(&kind));
                 message.term = node.disk.durable.term().min(of_request.copied().unwrap_or(u64::MAX));
+                if self.holds_for_one_term(message) {
+                    self.termless.insert(kind);
+                }
                 return true;
             }
         };
         record(rule, message, reason);
         false
+    }
+
+    /// Whether the message arrives after its term, and the solution sends such messages without one. It must then arrive
+    /// without one too, or the repair would hide that its receiver accepts it in any term.
+    pub(crate) fn is_late_and_termless(&self, message: &Message) -> bool {
+        self.termless.contains(&message.msg_type())
+            && message.term < self.nodes[&message.to].view.term
+            && self.holds_for_one_term(message)
+    }
+
+    fn holds_for_one_term(&self, message: &Message) -> bool {
+        match message.msg_type() {
+            MsgRequestVoteResponse => !message.reject,
+            // Every later leader has the committed entries.
+            MsgAppendResponse => !message.reject && message.index > self.ledger.last_index(),
+            MsgHeartbeatResponse => !message.context.is_empty(),
+            MsgAppend => !message.entries.is_empty(),
+            _ => false,
+        }
     }
 
     fn check_durable(&mut self, id: u64, message: &Message) -> Checked {

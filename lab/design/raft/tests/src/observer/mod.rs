@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use design_harness::sim_kit::view::{PeerKey, PeerRole, PeerView};
 use design_harness::{Broken, Checked};
-use raft_interface::eraftpb::{Entry, Snapshot};
+use raft_interface::eraftpb::{Entry, MessageType, Snapshot};
 use raft_interface::{Bytes, Stored, Write};
 
 use crate::disk::{Disk, position};
@@ -119,6 +119,8 @@ pub struct Observer {
     sent_votes: BTreeMap<(u64, u64), u64>,
     /// The node and context of each read.
     reads: BTreeSet<(u64, Bytes)>,
+    /// The types of the messages that hold for one term only, and that a node has sent without a term.
+    termless: BTreeSet<MessageType>,
     rules: rules::Rules,
 }
 
@@ -132,6 +134,7 @@ impl Observer {
             recorded: Vec::new(),
             sent_votes: BTreeMap::new(),
             reads: BTreeSet::new(),
+            termless: BTreeSet::new(),
             rules: rules::Rules::default(),
         }
     }

@@ -83,7 +83,7 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
         } else if choice <= 3 && script.uses(4) && index > 0 && script.cluster.voters().contains(&NODE) {
             known = known.max(index);
             let allowed = Vec::from_iter(applied.max(index)..=known);
-            script.replicate(script.snapshot(&leader, index), &allowed, "(its commit index) for a snapshot")?;
+            script.install(&leader, index, &allowed, "(its commit index) for a snapshot")?;
             script.expect_applied("raft-82", index, "as the index of a snapshot")?;
         } else if choice == 4 {
             script.beat(leader.heartbeat(0))?;
@@ -113,12 +113,16 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
 /// R-VOTE-LOG fails if a rejection or a snapshot makes the node forget entries that it has acknowledged.
 pub fn keeps_its_log(script: &mut Script, kind: MessageType) -> Checked {
     let last = script.node().view.last;
-    let leader = successor(script, last - 1, 1);
+    let is_snapshot = kind == MsgSnapshot && is_voter(script);
+    let leader = successor(script, if is_snapshot { last } else { last - 1 }, 1);
     let index = script.cluster.observer.ledger.last_index().max(last - 1);
     script.commit(&leader, index);
-    let is_snapshot = kind == MsgSnapshot && is_voter(script);
-    script.send(if is_snapshot { script.snapshot(&leader, index) } else { leader.append(last, last, 0) });
-    script.idle(SOON)?;
+    if is_snapshot {
+        script.install(&leader, index, &[index], "(its commit index) for a snapshot")?;
+    } else {
+        script.send(leader.append(last, last, 0));
+        script.idle(SOON)?;
+    }
     terms::votes(script)?;
     is_overtaken(script, 0, MsgAppend)
 }
