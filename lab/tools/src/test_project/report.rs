@@ -63,6 +63,9 @@ fn lines(project: &Project, score: &Score, run: &Run, sources: &Sources) -> Resu
         failures.map(|(test, outcome)| (test.name.as_str(), complaint::read_with(&outcome.output, sources))).collect();
     if project.scoring == Scoring::Harm {
         sections.extend(Losses::new(score, run).paragraphs());
+        if score.charges.iter().any(|charge| charge.cost > 0) {
+            sections.push(vec!["Causes cost points, also in tests that pass: docs/lab/design/scoring.md".to_owned()]);
+        }
         // In a run of several tests, the first failure has shown what the student's code printed.
         if let ([(_, Outcome { summary: Some(_), .. })], [(_, complaint)]) = (&results[..], &failed[..]) {
             let printed = complaint.text.lines().skip_while(|line| !line.ends_with("printed before the failure:"));

@@ -54,7 +54,7 @@ pub async fn run(options: Options) -> Result<()> {
         let page = options.out.join("index.html");
         let write_page =
             |text: &str| fs::write(&page, text).with_context(|| format!("cannot write {}", page.display()));
-        write_page("The last run has not finished. See its output in the terminal.")?;
+        write_page("The last run is still in progress, or it failed before its checks. See the terminal.")?;
 
         println!("Killing the leader until another node takes over.");
         let failover = failover::check(cluster).await?;

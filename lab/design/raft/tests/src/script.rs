@@ -334,12 +334,12 @@ impl<'a> Script<'a> {
     pub fn install(&mut self, leader: &Peer, index: u64, indexes: &[u64], why: &str) -> Checked {
         let log = &self.node().disk.written;
         let shared = leader.log[index as usize..].iter().rfind(|entry| log.term_at(entry.index) == Some(entry.term));
-        let shared = shared.map(|entry| entry.index);
+        // Before an outdated snapshot, a probe would repair a commit index that has fallen, and hide the harm.
+        let shared = shared.map(|entry| entry.index).filter(|_| index > self.node().view.commit);
         let before = self.rejects_probe(leader, shared)?;
-        let rule = if index <= self.node().view.commit { "raft-83" } else { "raft-84" };
         self.replicate(self.snapshot(leader, index), indexes, why)?;
         let has_forgotten = before == Some(false) && self.rejects_probe(leader, shared)? == Some(true);
-        self.require(rule, &format!("keep the acknowledged entries after a snapshot at index {index}"), !has_forgotten)
+        self.require("raft-84", &format!("keep its entries after a snapshot at index {index}"), !has_forgotten)
     }
 
     /// Whether the node rejects an empty `MsgAppend` at `index`, if there is an index and the node responds.

@@ -29,6 +29,7 @@ use crate::{
 
 const SCRIPTS: [&str; 2] = ["setup.sh", "run_autograder"];
 const ZIP: &str = "autograder.zip";
+const PUBLIC_SEEDS: u64 = 50;
 
 /// Writes the bundle into `out`, which must be new or empty.
 pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) -> Result<()> {
@@ -77,8 +78,11 @@ pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) 
 /// `settings.sh`, which both scripts read.
 fn settings(selection: &Selection, edition: &str, minutes: u32, visibility: &str) -> Result<String> {
     settings::check()?;
-    if visibility != VISIBLE && env::var_os("SEEDS").is_none() {
-        return Err(Error::Usage(format!("VISIBILITY={visibility} needs seeds to hide, as in SEEDS=5000..5050")));
+    if visibility != VISIBLE && !env::var("SEEDS").is_ok_and(|seeds| has_private_seeds(&seeds)) {
+        return Err(Error::Usage(format!(
+            "VISIBILITY={visibility} needs seeds to hide, and students run 0..{PUBLIC_SEEDS}; set SEEDS=FIRST..END to \
+             a range that they cannot guess"
+        )));
     }
     let labs = Labs::load()?;
     let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
@@ -106,6 +110,13 @@ fn settings(selection: &Selection, edition: &str, minutes: u32, visibility: &str
     ))
 }
 
+fn has_private_seeds(seeds: &str) -> bool {
+    match seeds.split_once("..") {
+        Some((_, end)) => end.parse().is_ok_and(|end: u64| end > PUBLIC_SEEDS),
+        None => seeds.parse().is_ok_and(|seed: u64| seed >= PUBLIC_SEEDS),
+    }
+}
+
 /// The git objects of a commit, without its history.
 fn pack(commit: &str) -> Result<Vec<u8>> {
     let script = r#"git rev-list --objects --no-walk "$1" | git pack-objects --quiet --stdout"#;
@@ -126,4 +137,9 @@ fn write_zip(files: &[(String, Vec<u8>, u32)], path: &Path) -> io::Result<()> {
         zip.write_all(contents)?;
     }
     zip.finish()?.sync_all()
+}
+
+#[test]
+fn public_seeds_cannot_be_hidden() {
+    assert_eq!(["7", "0..50", "50", "0..51"].map(has_private_seeds), [false, false, true, true]);
 }
