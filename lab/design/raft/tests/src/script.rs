@@ -334,21 +334,23 @@ impl<'a> Script<'a> {
     pub fn install(&mut self, leader: &Peer, index: u64, indexes: &[u64], why: &str) -> Checked {
         let log = &self.node().disk.written;
         let shared = leader.log[index as usize..].iter().rfind(|entry| log.term_at(entry.index) == Some(entry.term));
-        // Before an outdated snapshot, a probe would repair a commit index that has fallen, and hide the harm.
-        let shared = shared.map(|entry| entry.index).filter(|_| index > self.node().view.commit);
-        let before = self.rejects_probe(leader, shared)?;
+        let known = self.node().view.commit;
+        // A probe must not repair a commit index that has fallen, which would hide the harm of an outdated snapshot.
+        let (rule, commit) = if index <= known { ("raft-83", 0) } else { ("raft-84", known) };
+        let probe = shared.map(|entry| leader.append(entry.index, entry.index, commit));
+        let before = self.rejects(probe.clone())?;
         self.replicate(self.snapshot(leader, index), indexes, why)?;
-        let has_forgotten = before == Some(false) && self.rejects_probe(leader, shared)? == Some(true);
-        self.require("raft-84", &format!("keep its entries after a snapshot at index {index}"), !has_forgotten)
+        let has_forgotten = before == Some(false) && self.rejects(probe)? == Some(true);
+        self.require(rule, &format!("keep its entries after a snapshot at index {index}"), !has_forgotten)
     }
 
-    /// Whether the node rejects an empty `MsgAppend` at `index`, if there is an index and the node responds.
-    fn rejects_probe(&mut self, leader: &Peer, index: Option<u64>) -> Checked<Option<bool>> {
-        let Some(index) = index else { return Ok(None) };
+    /// Whether the node rejects an empty `MsgAppend`, if there is one and the node responds.
+    fn rejects(&mut self, probe: Option<Message>) -> Checked<Option<bool>> {
+        let Some(probe @ Message { index, term, .. }) = probe else { return Ok(None) };
         self.clear();
-        self.send(leader.append(index, index, self.node().view.commit));
+        self.send(probe);
         let is_response = |sent: &&Message| {
-            (sent.msg_type(), sent.term) == (MsgAppendResponse, leader.term) && (sent.reject || sent.index >= index)
+            (sent.msg_type(), sent.term) == (MsgAppendResponse, term) && (sent.reject || sent.index >= index)
         };
         self.poll(SOON, |script| script.inbox.iter().find(is_response).map(|response| response.reject))
     }

@@ -19,8 +19,8 @@ pub fn follower_installs_snapshots(world: &mut World<Event>, start: Start) -> Ch
     script.ask_vote(vote_request(4, 20, at(6), 10), false, "to a log that is less up to date than its snapshot")?;
     script.replicate(leader.append(at(4), at(8), at(6)), &[at(8)], "for the entries after the snapshot")?;
     script.expect_applied("raft-59", at(6), "as the leader's commit index")?;
-    script.replicate(script.snapshot(&leader, at(5)), &[at(6)], "(its commit index) for a delayed snapshot")?;
-    script.replicate(script.snapshot(&leader, at(6)), &[at(6)], "for a snapshot at its commit index")?;
+    script.install(&leader, at(5), &[at(6)], "(its commit index) for a delayed snapshot")?;
+    script.install(&leader, at(6), &[at(6)], "for a snapshot at its commit index")?;
     script.check("raft-82", "write no snapshot that its commit index covers", script.node().view.truncated == at(4))?;
     script.replicate(
         leader.append(1, at(6), at(2)),
