@@ -17,8 +17,12 @@ pub const THIRD: u32 = 3;
 /// The format in which stores keep GC safe points on disk, and send them with sweeps and snapshots.
 pub const FOURTH: u32 = 4;
 
+/// The format in which the write records of locks and rollbacks point to their key's last change. Format 5 marks the
+/// directory of a repaired store, and was never a cluster format.
+pub const SIXTH: u32 = 6;
+
 /// The format of this version.
-pub const CURRENT: u32 = FOURTH;
+pub const CURRENT: u32 = SIXTH;
 
 const MARKER: &str = "+format.";
 
