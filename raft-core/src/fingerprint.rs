@@ -42,11 +42,11 @@ impl<S: Storage> Raft<S> {
             id, term, vote, role, leader_id, log, tracker, msgs, reads, read_states, uncommitted, appends_due,
             transfer: _, pending_conf_index, requested_snapshot, visible,
             election_elapsed: _, ticks_since_leader: _, heartbeat_elapsed: _, election_timeout: _, config: _, rng: _, logger: _,
-            conflict_logged_term: _,
+            conflict_logged_term: _, held_followers,
             /* a student's fields */
         } = self;
         (id, term, vote, role, leader_id, tracker, reads, read_states, uncommitted, appends_due).hash(state);
-        (self.transfer_target(), pending_conf_index, requested_snapshot, visible).hash(state);
+        (self.transfer_target(), pending_conf_index, requested_snapshot, visible, held_followers).hash(state);
         msgs.iter().for_each(|waiting| waiting.hash(state));
         log.fingerprint(newest, state);
     }

@@ -39,6 +39,7 @@
 // | `membership/` | Configurations and conf changes (project 3A) |
 // | `prevote.rs`, `check_quorum.rs` | Pre-vote against disruptive elections; check quorum against isolated leaders |
 // | `pacer.rs` | Adapts the timeouts to slow disks and links |
+// | `deferral.rs` | Lets the application pace lagging followers |
 // | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
 // | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
 // | `priority.rs` | Election priorities |
@@ -54,6 +55,8 @@
 
 mod check_quorum;
 mod config;
+#[cfg(not(core_only))]
+mod deferral;
 mod election;
 mod error;
 #[cfg(not(core_only))]

@@ -204,6 +204,10 @@ impl<S: Storage> Raft<S> {
         if progress.requested_snapshot > 0 {
             return self.send_snapshot(to);
         }
+        #[cfg(not(core_only))]
+        if self.is_deferred(to) {
+            return self.send_empty_append(to, if_empty);
+        }
         // lab:begin 2AB replication::send_append  hint="sends one AppendEntries that starts at the follower's nextIndex and respects flow control; from project 2C on, a follower that needs compacted entries gets a snapshot instead"
         let next = progress.next;
         let window_open = progress.state != ProgressState::Replicate || !progress.inflights.is_full();

@@ -51,6 +51,14 @@ pub fn start<E: Engine, T: Transport>(
     let mut others = Vec::new();
     let mut pollers = Vec::new();
     let watch = Watch { report, logger: logger.clone() };
+    #[cfg(not(core_only))]
+    {
+        let (reader, stopped) = (crate::ext::catch_up::LogReader::attach(&parts), stopped.clone());
+        others.push(watch.spawn("log-reader".to_owned(), "log reader", move || {
+            reader.run(&stopped);
+            Ok(())
+        })?);
+    }
     for (i, worker) in parts.apply_workers.into_iter().enumerate() {
         others.push(watch.spawn(format!("apply-{i}"), "apply", || run_apply(worker))?);
     }

@@ -32,6 +32,12 @@ impl Inflights {
         self.messages.len()
     }
 
+    /// The bytes of entries in flight.
+    #[cfg(not(core_only))]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// True if no message is in flight.
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()

@@ -5,6 +5,8 @@
 
 mod asynchrony;
 mod changer;
+#[cfg(not(core_only))]
+mod deferral;
 mod elections;
 mod flow;
 mod harness;

@@ -41,6 +41,8 @@ pub struct Mailbox<F, M> {
     /// Stands in the ready queue, or is with a poller.
     notified: AtomicBool,
     ticks_due: AtomicU64,
+    /// The state machine has work that is not in the queue.
+    pub(super) is_round_due: AtomicBool,
     /// The state machine is destroyed, and the queue will not be handled.
     closed: AtomicBool,
     /// Whether messages should accumulate before they are handled. It is only a hint.
@@ -69,6 +71,7 @@ impl<F, M> Mailbox<F, M> {
             capacity,
             notified: AtomicBool::new(false),
             ticks_due: AtomicU64::new(0),
+            is_round_due: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             prefers_batching: AtomicBool::new(false),
             asleep: AtomicBool::new(false),
@@ -173,6 +176,7 @@ impl<F, M> Mailbox<F, M> {
     /// Takes the state machine out. `None` if the mailbox was emptied for good, or another poller has it.
     pub fn take(self: &Arc<Self>) -> Option<Taken<F, M>> {
         let machine = self.slot().take()?;
+        self.is_round_due.store(false, Ordering::SeqCst);
         Some(Taken { mailbox: self.clone(), machine })
     }
 
@@ -187,7 +191,7 @@ impl<F, M> Mailbox<F, M> {
         *self.slot() = Some(machine);
         self.notified.store(false, Ordering::SeqCst);
         let more = self.length.load(Ordering::SeqCst) > 0 || self.ticks_due.load(Ordering::SeqCst) > 0;
-        more && self.claim()
+        (more || self.is_round_due.load(Ordering::SeqCst)) && self.claim()
     }
 }
 

@@ -391,6 +391,15 @@ impl<E: Engine> Router<E> {
         Ok(())
     }
 
+    /// Gives a region's peer a round, even without a message.
+    #[cfg(not(core_only))]
+    pub(crate) fn schedule_round(&self, region_id: u64) {
+        if let Some(mailbox) = self.mailbox(region_id) {
+            mailbox.is_round_due.store(true, std::sync::atomic::Ordering::SeqCst);
+            self.notify_by_queue(&mailbox);
+        }
+    }
+
     /// Reports the result of sending a snapshot. The transport must call it once for each snapshot.
     pub fn snapshot_status(&self, region_id: u64, to_peer: u64, ok: bool) {
         // A region that is gone meanwhile no longer cares.

@@ -5,6 +5,7 @@
 //!
 //! | Extension | Purpose |
 //! |---|---|
+//! | `catch_up` | Paces entries and snapshots for lagging followers |
 //! | [`consistency`] | Compares the data of a region's replicas at one applied index |
 //! | `data_events` | Emits events for a region's writes, on which change feeds build |
 //! | [`disk`] | Limits writes to full disks, and moves leadership away from slow ones |
@@ -27,6 +28,8 @@
 //! | `watchdog` | Ends the requests that a deposed or stalled leader holds |
 //! | `write_stages` | Measures where a write spends its time |
 
+#[cfg(not(core_only))]
+pub mod catch_up;
 pub mod consistency;
 mod data_events;
 pub mod disk;

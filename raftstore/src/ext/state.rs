@@ -55,6 +55,8 @@ pub(crate) struct Extensions {
     pub(super) acknowledged: u64,
     #[cfg(not(core_only))]
     pub(super) write_stages: super::write_stages::Records,
+    #[cfg(not(core_only))]
+    pub(super) followers: super::catch_up::Followers,
 }
 
 /// The extensions' part of a region in the apply worker.
@@ -123,6 +125,8 @@ pub(crate) struct SharedExtensions {
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,
     pub(super) disks: Disks,
+    #[cfg(not(core_only))]
+    pub(super) catch_up: super::catch_up::Budgets,
 }
 
 /// The extensions' part of the [`Router`](crate::Router).

@@ -87,6 +87,10 @@ impl<E: Engine> Peer<E> {
 
     /// Passes raft-core's request for a snapshot to the apply worker, after the entries that are queued there.
     pub(crate) fn request_snapshot(&mut self, effects: &mut Effects<E>) {
+        #[cfg(not(core_only))]
+        if !hooks::may_request_snapshot(self) {
+            return;
+        }
         let Some(ticket) = self.node.mut_store().take_up_generation() else { return };
         let applied = self.applied_index();
         let term = self.node.raft.log_term(applied).unwrap_or_default();

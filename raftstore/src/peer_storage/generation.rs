@@ -23,7 +23,7 @@ enum State {
 
 /// The progress of a peer's snapshot generation.
 #[derive(Debug, Default)]
-pub(super) struct Generation {
+pub(crate) struct Generation {
     state: RefCell<State>,
 }
 
@@ -79,6 +79,17 @@ impl Generation {
         if let State::Running(ticket) = std::mem::take(self.state.get_mut()) {
             ticket.cancel();
         }
+    }
+}
+
+#[cfg(not(core_only))]
+impl Generation {
+    pub(crate) fn is_wanted(&self) -> bool {
+        matches!(*self.state.borrow(), State::Wanted)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(*self.state.borrow(), State::Running(_))
     }
 }
 

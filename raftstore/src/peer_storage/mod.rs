@@ -47,7 +47,9 @@ pub struct PeerStorage<E: Engine> {
     cache: EntryCache,
     /// About how many bytes the log has, as far as it was written since the last start.
     log_bytes: u64,
-    generation: Generation,
+    pub(crate) generation: Generation,
+    #[cfg(not(core_only))]
+    pub(crate) terms: crate::ext::catch_up::Terms,
     // lab:begin FIELDS PeerStorage  hint="your own fields; their initial values go into the next FIELDS blocks"
     // lab:end
 }
@@ -88,6 +90,8 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
+            #[cfg(not(core_only))]
+            terms: Default::default(),
             // lab:begin FIELDS PeerStorage::initial  hint="the initial values of your own fields"
             // lab:end
         };
@@ -117,6 +121,8 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
+            #[cfg(not(core_only))]
+            terms: Default::default(),
             // lab:begin FIELDS PeerStorage::uninitialized  hint="the initial values of your own fields"
             // lab:end
         })
@@ -131,7 +137,7 @@ impl<E: Engine> PeerStorage<E> {
     pub fn largest_id_after(&self, applied: u64) -> Result<u64> {
         let (mut next, end, mut largest) = (applied + 1, self.raft_state.last_index + 1, 0);
         while next < end {
-            let entries = self.read_entries(next, end, PIECE_BYTES)?;
+            let entries = read_entries(&self.raft, self.region_id, next..end, PIECE_BYTES)?;
             next += entries.len() as u64;
             // An entry that does not decode is reported when it is applied.
             largest = entries.iter().filter_map(|entry| largest_id_of(entry).ok()).fold(largest, u64::max);
@@ -158,6 +164,8 @@ impl<E: Engine> PeerStorage<E> {
     /// the end of the log, which the same write must delete.
     pub fn append(&mut self, entries: &[Entry]) -> Range<u64> {
         self.log_bytes += entries.iter().map(entry_size).sum::<u64>();
+        #[cfg(not(core_only))]
+        self.terms.append(self.truncated.index, (self.raft_state.last_index, self.last_term), entries);
         // lab:begin 2B peer_storage::append  hint="last_index, last_term and the cache describe the log that ends with these entries, even if it became shorter; returns the old indexes beyond its new end; no entries, no change"
         let Some(last) = entries.last() else { return 0..0 };
         let stale = last.index + 1..self.raft_state.last_index + 1;
@@ -214,6 +222,8 @@ impl<E: Engine> PeerStorage<E> {
         self.last_term = id.term;
         self.log_bytes = 0;
         self.cache.clear();
+        #[cfg(not(core_only))]
+        std::mem::take(&mut self.terms);
         self.generation.cancel();
     }
 
@@ -227,39 +237,55 @@ impl<E: Engine> PeerStorage<E> {
         self.cache.evict_idle(applied);
     }
 
-    fn missing(&self, index: u64) -> Error {
-        Error::LogLost(format!("log entry {index} of region {} is missing", self.region_id))
+    #[cfg(not(core_only))]
+    pub(crate) fn first_cached(&self) -> Option<u64> {
+        self.cache.first_index()
     }
 
     fn read_entry(&self, index: u64) -> Result<Entry> {
         let entry = read(&self.raft, Cf::Default, &keys::raft_log(self.region_id, index))?;
-        entry.ok_or_else(|| self.missing(index))
+        #[cfg(not(core_only))]
+        entry.iter().for_each(|entry| self.terms.remember(entry));
+        entry.ok_or_else(|| missing(self.region_id, index))
     }
+}
 
-    fn read_entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<Entry>> {
-        let (start, end) = (keys::raft_log(self.region_id, low), keys::raft_log(self.region_id, high));
-        let mut cursor = self.raft.cursor(Cf::Default, Some(&start), Some(&end))?;
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        cursor.seek_to_first();
-        while cursor.valid() {
-            bytes += cursor.value().len() as u64;
-            if bytes > max_bytes && !entries.is_empty() {
-                break;
-            }
-            let entry = decode::<Entry>(Bytes::copy_from_slice(cursor.value()), cursor.key())?;
-            let expected = low + entries.len() as u64;
-            if entry.index != expected {
-                return Err(self.missing(expected));
-            }
-            entries.push(entry);
-            cursor.next();
-        }
-        cursor.status()?;
-        if entries.is_empty() && low < high {
-            return Err(self.missing(low));
-        }
-        Ok(entries)
+fn missing(region_id: u64, index: u64) -> Error {
+    Error::LogLost(format!("log entry {index} of region {region_id} is missing"))
+}
+
+/// Reads entries from the disk, up to `max_bytes`. The first one is returned whatever its size.
+pub(crate) fn read_entries(
+    raft: &impl Engine,
+    region_id: u64,
+    range: Range<u64>,
+    max_bytes: u64,
+) -> Result<Vec<Entry>> {
+    if range.is_empty() {
+        return Ok(Vec::new());
     }
+    let (start, end) = (keys::raft_log(region_id, range.start), keys::raft_log(region_id, range.end));
+    let mut cursor = raft.passing_cursor(Cf::Default, Some(&start), Some(&end))?;
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    cursor.seek_to_first();
+    while cursor.valid() {
+        bytes += cursor.value().len() as u64;
+        if bytes > max_bytes && !entries.is_empty() {
+            break;
+        }
+        let entry = decode::<Entry>(Bytes::copy_from_slice(cursor.value()), cursor.key())?;
+        let expected = range.start + entries.len() as u64;
+        if entry.index != expected {
+            return Err(missing(region_id, expected));
+        }
+        entries.push(entry);
+        if bytes >= max_bytes {
+            break;
+        }
+        cursor.next();
+    }
+    cursor.status()?;
+    if entries.is_empty() { Err(missing(region_id, range.start)) } else { Ok(entries) }
 }
 
 impl<E: Engine> Storage for PeerStorage<E> {
@@ -281,7 +307,7 @@ impl<E: Engine> Storage for PeerStorage<E> {
             return Ok(entries);
         }
         let from_engine = high.min(self.cache.first_index().unwrap_or(high).max(low));
-        self.read_entries(low, from_engine, max_size).map_err(to_raft_error)
+        read_entries(&self.raft, self.region_id, low..from_engine, max_size).map_err(to_raft_error)
     }
 
     fn term(&self, index: u64) -> raft_core::Result<u64> {
@@ -296,6 +322,10 @@ impl<E: Engine> Storage for PeerStorage<E> {
         }
         if index > self.raft_state.last_index {
             return Err(raft_core::Error::Unavailable { index, last: self.raft_state.last_index });
+        }
+        #[cfg(not(core_only))]
+        if let Some(term) = self.terms.get(index, self.truncated.term) {
+            return Ok(term);
         }
         match self.cache.term(index) {
             Some(term) => Ok(term),

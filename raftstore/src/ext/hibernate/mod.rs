@@ -211,6 +211,10 @@ impl<E: Engine> Peer<E> {
 
     /// Whether a leader has no duties left. Followers on dead stores do not count.
     fn is_idle_leader(&self) -> bool {
+        #[cfg(not(core_only))]
+        if !self.ext.followers.is_idle() {
+            return false;
+        }
         let tracker = self.node.raft.tracker();
         let last = self.node.raft.last_index();
         let has_all = |member: &metapb::Peer| {

@@ -105,4 +105,6 @@ pub(crate) fn on_region_known<E: Engine>(
 pub(crate) fn on_stop<E: Engine>(peer: &mut Peer<E>) {
     peer.ext.lease.end(&peer.context.leases);
     peer.ext.drain = Default::default();
+    #[cfg(not(core_only))]
+    std::mem::take(&mut peer.ext.followers);
 }

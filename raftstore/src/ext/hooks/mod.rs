@@ -51,6 +51,8 @@ pub(crate) use store::{
     after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_peer_loaded, on_router_tick,
     on_store_message, on_store_tick, on_tombstone_loaded,
 };
+#[cfg(not(core_only))]
+pub(crate) use tick::may_request_snapshot;
 pub(crate) use tick::{
     TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
     intercept_tick, may_tick_raft, on_tick,

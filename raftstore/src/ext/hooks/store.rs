@@ -81,6 +81,8 @@ pub(crate) fn on_store_tick<E: Engine>(
 ) -> Option<StoreStats> {
     #[cfg(not(core_only))]
     router.ext().watchdog.on_store_tick();
+    #[cfg(not(core_only))]
+    router.meta().ext.catch_up.tick();
     let is_urgent = store.refresh_corrupted(router);
     (is_due || is_urgent).then(|| StoreStats {
         damaged_regions_id: store.ext.corrupted.clone(),

@@ -76,13 +76,23 @@ pub(crate) fn before_proposals<E: Engine>(peer: &mut Peer<E>, effects: &mut Effe
 
 /// The round's proposals are in the log, and have not left the peer.
 pub(crate) fn before_ready<E: Engine>(peer: &mut Peer<E>) {
+    #[cfg(not(core_only))]
+    peer.pace_followers();
     peer.end_lease_before_a_change();
     peer.retry_forwarded_reads();
+}
+
+/// Whether a snapshot that Raft may have requested in this round can be generated now.
+#[cfg(not(core_only))]
+pub(crate) fn may_request_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
+    peer.charge_snapshots()
 }
 
 /// The round's `Ready`s are handled.
 pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
     peer.finish_drain();
+    #[cfg(not(core_only))]
+    peer.charge_followers();
     #[cfg(not(core_only))]
     peer.record_milestones();
 }

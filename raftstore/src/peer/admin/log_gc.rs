@@ -124,7 +124,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The lowest index of a snapshot that is being sent or restored. Peers on dead stores do not count.
-    fn needed_after_snapshots(&mut self) -> u64 {
+    pub(crate) fn needed_after_snapshots(&mut self) -> u64 {
         let (now, tracker) = (self.ticks.now(), self.node.raft.tracker());
         let (members, living) = (&self.region.peers, &self.context.living);
         let lives = |id: u64| members.iter().any(|member| member.id == id && living.contains(member.store_id));
@@ -156,13 +156,18 @@ impl<E: Engine> Peer<E> {
             bytes: self.node.store().log_bytes(),
         };
         let Some(to) = self.log_gc.compact_to(bounds, &self.context.config) else { return };
-        let Some(term) = self.node.raft.log_term(to) else { return };
+        if self.propose_compaction(to) {
+            self.log_gc.last_tick_proposal = (self.node.raft.term(), self.node.raft.last_index());
+        }
+    }
+
+    /// Returns whether Raft has accepted the proposal.
+    pub(crate) fn propose_compaction(&mut self, to: u64) -> bool {
+        let (Some(term), last) = (self.node.raft.log_term(to), self.node.raft.last_index()) else { return false };
         let compact_log = Some(CompactLogRequest { compact_index: to, compact_term: term, ..Default::default() });
         let cmd_type = AdminCmdType::CompactLog as i32;
         self.propose_admin(AdminRequest { cmd_type, compact_log, ..Default::default() }, Waiting::Nobody);
-        if self.node.raft.last_index() > bounds.last {
-            self.log_gc.last_tick_proposal = (self.node.raft.term(), self.node.raft.last_index());
-        }
+        self.node.raft.last_index() > last
     }
 
     /// The worker has deleted the entries before `to`.

@@ -1,0 +1,27 @@
+//! Paces what a store sends to lagging followers, with one budget for each destination store.
+//!
+//! A leader requests a batch for a lagging follower. The [`LogReader`] grants it when the destination's budget has
+//! room, reads it, and wakes the leader. `docs/internals/catch-up.md` has the reasons.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `budget.rs` | what is in flight to a destination, and the requests that wait |
+//! | `window.rs` | how many bytes of old entries may be in flight |
+//! | `leader.rs` | a leader's requests and charges |
+//! | `snapshots.rs` | when a snapshot replaces entries, and when it is generated |
+//! | `reader.rs` | the stage that grants and reads |
+//! | `terms.rs` | the terms of old entries, without reading them |
+//!
+//! Invariant: only committed, durable entries are read outside the peer, so a late result is still the leader's log.
+
+mod budget;
+mod leader;
+mod reader;
+mod snapshots;
+mod terms;
+mod window;
+
+pub(crate) use budget::Budgets;
+pub(crate) use leader::Followers;
+pub use reader::LogReader;
+pub(crate) use terms::Terms;

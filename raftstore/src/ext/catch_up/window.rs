@@ -1,0 +1,116 @@
+//! Sizes the window of old entries in flight to one store, so that they fill the link but no queue before it.
+//!
+//! The window grows while batches are acknowledged about as fast as the fastest recent one, and shrinks otherwise.
+//! Owner: the destination's budget. Times are in ticks.
+
+/// The queueing delay that bulk data may cause.
+const TARGET_DELAY: u64 = 2;
+/// The shortest period for which round trips are remembered.
+const MIN_PERIOD: u64 = 200;
+/// The bounds of the wait for an acknowledgement.
+pub(super) const MIN_PATIENCE: u64 = 40;
+const MAX_PATIENCE: u64 = 1200;
+
+#[derive(Debug)]
+pub(super) struct Window {
+    pub(super) bytes: u64,
+    min_bytes: u64,
+    max_bytes: u64,
+    /// The extreme round trips of this period and of the previous one.
+    fastest: [u64; 2],
+    slowest: [u64; 2],
+    period_ticks: u64,
+}
+
+impl Window {
+    /// A window within a budget of `limit` bytes.
+    pub(super) fn new(limit: u64) -> Self {
+        let (min_bytes, max_bytes) = (limit.div_ceil(128), limit.div_ceil(2));
+        Self { bytes: min_bytes, min_bytes, max_bytes, fastest: [u64::MAX; 2], slowest: [0; 2], period_ticks: 0 }
+    }
+
+    /// A batch was acknowledged, with `in_flight` bytes in the window.
+    pub(super) fn on_acknowledged(&mut self, batch_bytes: u64, round_trip: u64, in_flight: u64) {
+        self.fastest[0] = self.fastest[0].min(round_trip);
+        let base = self.fastest[0].min(self.fastest[1]);
+        let (delay, step) = (round_trip.saturating_sub(base + base / 8), batch_bytes.min(self.bytes));
+        let bytes = match delay {
+            _ if delay > TARGET_DELAY => self.bytes - step / 2,
+            _ if in_flight < self.bytes / 2 => self.bytes,
+            TARGET_DELAY => self.bytes + step / 8,
+            _ => self.bytes + step,
+        };
+        self.bytes = bytes.clamp(self.min_bytes, self.max_bytes);
+    }
+
+    /// A follower acknowledged entries of any kind after this long.
+    pub(super) fn on_slow_response(&mut self, ticks: u64) {
+        self.slowest[0] = self.slowest[0].max(ticks);
+    }
+
+    /// After how long without an acknowledgement a follower's entries are presumed lost.
+    pub(super) fn patience(&self) -> u64 {
+        (MIN_PATIENCE + 2 * self.slowest[0].max(self.slowest[1])).min(MAX_PATIENCE)
+    }
+
+    /// Old round trips expire, because a link or disk can become slower for good. Each period starts with a smaller
+    /// window, so that the next measurements do not include this store's own queue.
+    pub(super) fn tick(&mut self) {
+        self.period_ticks += 1;
+        let round_trip = if self.fastest[0] == u64::MAX { 0 } else { self.fastest[0] };
+        if self.period_ticks >= (20 * round_trip).clamp(MIN_PERIOD, MAX_PATIENCE).max(self.patience()) {
+            (self.fastest, self.slowest) = ([u64::MAX, self.fastest[0]], [0, self.slowest[0]]);
+            (self.bytes, self.period_ticks) = ((self.bytes / 4).max(self.min_bytes), 0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    /// Runs senders over one link for five minutes. Returns its use in percent, and the mean queueing delay in ms.
+    fn share_link(senders: usize, mib_per_second: u64, latency_ms: impl Fn(u64) -> u64) -> (u64, u64) {
+        let mut senders = Vec::from_iter((0..senders).map(|_| (Window::new(32 << 20), VecDeque::new(), 0)));
+        let (mut free_at_us, mut busy, mut delays) = (0_u64, 0, 0);
+        for now in (0..300_000_u64).step_by(5) {
+            // The senders start, and so begin their periods, at different times.
+            for (window, batches, in_flight) in senders.iter_mut().take(1 + now as usize / 3000) {
+                if now % 50 == 0 {
+                    window.tick();
+                }
+                for (_, sent, bytes) in
+                    batches.drain(..batches.partition_point(|batch: &(u64, u64, u64)| batch.0 <= now))
+                {
+                    window.on_acknowledged(bytes, now / 50 - sent / 50, *in_flight);
+                    *in_flight -= bytes;
+                }
+                while *in_flight < window.bytes {
+                    let bytes = (window.bytes / 4).min(1 << 20);
+                    free_at_us = free_at_us.max(now * 1000) + bytes * 1_000_000 / (mib_per_second << 20);
+                    batches.push_back((free_at_us / 1000 + latency_ms(now), now, bytes));
+                    *in_flight += bytes;
+                }
+            }
+            let queued_us = free_at_us.saturating_sub(now * 1000);
+            (busy, delays) = (busy + queued_us.min(5000), delays + queued_us);
+        }
+        (busy / 3_000_000, delays / 60_000_000)
+    }
+
+    #[test]
+    fn senders_fill_a_link_and_keep_its_queue_short() {
+        for case @ (senders, rate, latency) in [(1, 12, 5), (2, 12, 5), (2, 2, 5), (2, 100, 5), (1, 12, 400)] {
+            let (used, delay) = share_link(senders, rate, |_| latency);
+            assert!(used >= 85 && delay <= 500, "{case:?}: {used} %, {delay} ms");
+        }
+    }
+
+    #[test]
+    fn the_window_recovers_after_the_latency_rises() {
+        let (used, _) = share_link(1, 12, |now| if now < 10_000 { 5 } else { 400 });
+        assert!(used >= 80, "{used} %");
+    }
+}
