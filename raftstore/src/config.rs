@@ -40,7 +40,7 @@ pub struct Config {
     pub max_message_bytes: u64,
     /// Append messages that may be on their way to one follower.
     pub max_inflight_messages: usize,
-    /// Bytes of entries that may be on their way to one follower.
+    /// Bytes of entries that may be in flight to one follower, and with a log reader to one store.
     pub max_inflight_bytes: u64,
     /// Bytes of pessimistic locks that leaders may have without a word in the log; 0 = all of them are written.
     pub lock_memory: usize,
