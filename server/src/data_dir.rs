@@ -31,10 +31,11 @@ use crate::{Error, Result};
 const PREFIX: &str = "tinykv-data ";
 /// The records of earlier formats need no conversion, so only the number changes, in [`DataDir::mark_complete`].
 const FORMAT: u64 = proto::format::CURRENT as u64;
-/// The format of a directory from its first repair on. Other directories keep [`FORMAT`], and so their way back.
+/// The least format of a repaired directory. A repair may run before [`DataDir::mark_complete`].
+#[cfg(any(feature = "rocksdb", test))]
 const REPAIR_FORMAT: u64 = 5;
 /// The highest format that this release reads.
-const NEWEST_FORMAT: u64 = REPAIR_FORMAT;
+const NEWEST_FORMAT: u64 = FORMAT;
 
 /// The file that names what is damaged: a table of the kv engine, or [`RAFT_LOG`].
 pub(crate) const NOTE: &str = "DAMAGED";
@@ -366,11 +367,11 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_raises_the_format_for_good() {
+    fn a_repair_raises_an_earlier_format() {
         let tmp = tempfile::tempdir().unwrap();
         complete(tmp.path(), Kind::Replicated);
+        fs::write(tmp.path().join("KIND"), "tinykv-data 4 replicated complete\n").unwrap();
         raise_format_for_repair(tmp.path()).unwrap();
-        DataDir::open(tmp.path(), Kind::Replicated).unwrap().mark_complete(None).unwrap();
         assert_eq!(fs::read_to_string(tmp.path().join("KIND")).unwrap(), "tinykv-data 5 replicated complete\n");
     }
 

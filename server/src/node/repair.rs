@@ -274,7 +274,7 @@ mod tests {
     fn an_unrestored_snapshot_raises_the_format() {
         for (state, format) in [(PeerState::Normal, "tinykv-data 4"), (PeerState::Applying, "tinykv-data 5")] {
             let (data, kv) = (tempfile::tempdir().unwrap(), storage::MemEngine::new());
-            let _dir = DataDir::open(data.path(), Kind::Replicated).unwrap();
+            fs::write(data.path().join("KIND"), "tinykv-data 4 replicated complete\n").unwrap();
             let region = Some(Region { id: 9, ..Default::default() });
             let record = RegionLocalState { region, state: state as i32, ..Default::default() };
             let mut batch = WriteBatch::new();
