@@ -338,21 +338,23 @@ check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum 
 
 #### Benchmark
 
+bench = OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench bench --
+
 .PHONY: release-programs
 release-programs: setup-cluster
 	cargo build --release -p server -p scheduler -p tinykv-ctl -p tinykv
 
 .PHONY: bench-etcd
 bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
-	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench etcd
+	$(bench) etcd
 
 .PHONY: bench-reads
 bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex reads and etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
-	cargo bench --profile optimized --workspace --bench reads
+	$(bench) reads
 
 .PHONY: bench-txn
 bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3; OUT=dir for txn.json)
-	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench txn
+	$(bench) txn
 
 .PHONY: bench-chart
 bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)
@@ -360,27 +362,27 @@ bench-chart: setup-chart ## draw the performance page's chart from the results o
 
 .PHONY: bench-client
 bench-client: $(benchmarked) ## compare the project's client with the tikv-client crate, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
-	cargo bench --profile optimized --workspace --bench client
+	$(bench) client
 
 .PHONY: bench-changes
 bench-changes: $(benchmarked) ## measure the throughput of a change feed, and its cost to writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
-	cargo bench --profile optimized --workspace --bench changes
+	$(bench) changes
 
 .PHONY: bench-backup
 bench-backup: $(benchmarked) ## compare backup with a checksum scan and restore with batch puts, and measure their memory and their effect on latency (MEGABYTES=1024)
-	cargo bench --profile optimized --workspace --bench backup
+	$(bench) backup
 
 .PHONY: bench-large
 bench-large: $(benchmarked) ## run YCSB A, C and E on data that exceeds the cache, beside etcd (MEGABYTES=500,5000 PARTS=raw,txn,etcd CLIENTS=64 SECONDS=3 REPEATS=3)
-	cargo bench --profile optimized --workspace --bench large
+	$(bench) large
 
 .PHONY: bench-sql
 bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, sorting and index lookups (ROWS=1000000)
-	cargo bench --profile optimized --workspace --bench sql
+	$(bench) sql
 
 .PHONY: bench-raftstore
 bench-raftstore: $(benchmarked) ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,awake,splits,snapshot REGIONS=1000 AWAKE=1000; OUT=dir for raftstore.json)
-	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench raftstore
+	$(bench) raftstore
 
 .PHONY: bench-scheduler
 bench-scheduler: $(benchmarked) ## measure a scheduler with many regions (REGIONS=100000,1000000)
@@ -396,7 +398,7 @@ bench-languages: ## time the design tests on the reference solutions in Rust, Go
 
 .PHONY: soak
 soak: build ## measure the memory use of stores, idle and under load (SECONDS=600 OUT=dir)
-	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench soak
+	$(bench) soak
 
 #### Develop
 

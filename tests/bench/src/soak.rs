@@ -3,16 +3,13 @@
 //! Environment: `SECONDS` of load (600), `SAMPLE` seconds between lines (15), `CLIENTS` (64), `OUT` (folder for `soak.json` and for
 //! the data while it runs).
 
-#[path = "../common/mod.rs"]
-mod common;
-
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::common::load::{self, CLIENTS_PER_CONNECTION, Operation};
+use crate::common::settings;
+use crate::common::target::Target;
 use comfy_table::{Table, presets};
-use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
-use common::settings;
-use common::target::Target;
 use serde_json::json;
 use test_cluster::{Cluster, Options, process};
 use tikv_client::RawClient;
@@ -28,12 +25,7 @@ struct Sample {
     resident_kib: Vec<u64>,
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make soak`");
-        return;
-    }
+pub async fn run() {
     let seconds: u64 = settings::variable("SECONDS", 600);
     let sample: u64 = settings::variable("SAMPLE", 15).max(1);
     let clients = settings::list("CLIENTS", &[64])[0];

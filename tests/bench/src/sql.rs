@@ -37,49 +37,38 @@ const LESS: i32 = 100;
 /// Later than all that is written.
 const NOW: u64 = 1 << 60;
 
-/// As in the server.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 type Store = TxnStore<Standalone<RocksEngine>>;
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    if !std::env::args().any(|argument| argument == "--bench") {
-        println!("run this benchmark with `make bench-sql`");
-        return Ok(());
-    }
+pub async fn run() -> Result<(), Box<dyn std::error::Error>> {
     let rows: i64 = std::env::var("ROWS").as_deref().unwrap_or("1000000").parse()?;
     let parent = std::env::var_os("OUT").filter(|out| !out.is_empty()).map_or_else(std::env::temp_dir, PathBuf::from);
     let folder = tempfile::tempdir_in(parent)?;
     let engine = RocksEngine::open(folder.path(), RocksOptions { block_cache_bytes: 1 << 30, ..RocksOptions::kv() })?;
     let store = TxnStore::new(Standalone::new(engine.clone()), Limits::default());
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    runtime.block_on(async {
-        fill(&store, rows).await;
-        engine.flush()?;
-        Cf::ALL.into_iter().try_for_each(|cf| engine.compact(cf))?;
-        let plans = queries().map(|(name, rest)| (name, plan([vec![table_scan()], rest].concat())));
-        let (mut walk, mut best) = (Duration::MAX, plans.each_ref().map(|_| Duration::MAX));
-        for _ in 0..=ROUNDS {
-            walk = walk.min(walk_over_rows(&engine)?);
-            for ((_, plan), best) in plans.iter().zip(&mut best) {
-                let begin = processor_time()?;
-                ask(&store, plan, vec![range(b"_r", &[], &[0xff])]).await;
-                *best = (processor_time()? - begin).min(*best);
-            }
+    fill(&store, rows).await;
+    engine.flush()?;
+    Cf::ALL.into_iter().try_for_each(|cf| engine.compact(cf))?;
+    let plans = queries().map(|(name, rest)| (name, plan([vec![table_scan()], rest].concat())));
+    let (mut walk, mut best) = (Duration::MAX, plans.each_ref().map(|_| Duration::MAX));
+    for _ in 0..=ROUNDS {
+        walk = walk.min(walk_over_rows(&engine)?);
+        for ((_, plan), best) in plans.iter().zip(&mut best) {
+            let begin = processor_time()?;
+            ask(&store, plan, vec![range(b"_r", &[], &[0xff])]).await;
+            *best = (processor_time()? - begin).min(*best);
         }
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S PER CORE"]);
-        let times = plans.iter().map(|(name, _)| *name).zip(best);
-        for (name, time) in [("baseline: RocksDB iteration", walk)].into_iter().chain(times) {
-            table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / time.as_secs_f64() / 1e6)]);
-        }
-        table.column_mut(1).into_iter().for_each(|column| {
-            column.set_cell_alignment(CellAlignment::Right);
-        });
-        println!("{table}");
-        compare_lookups(&store, rows).await
-    })
+    }
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S PER CORE"]);
+    let times = plans.iter().map(|(name, _)| *name).zip(best);
+    for (name, time) in [("baseline: RocksDB iteration", walk)].into_iter().chain(times) {
+        table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / time.as_secs_f64() / 1e6)]);
+    }
+    table.column_mut(1).into_iter().for_each(|column| {
+        column.set_cell_alignment(CellAlignment::Right);
+    });
+    println!("{table}");
+    compare_lookups(&store, rows).await
 }
 
 /// What no query can do without.

@@ -9,9 +9,9 @@ use client::Client;
 use rustix::process::Signal;
 use test_cluster::Cluster;
 
+use super::tool::Tool;
 use crate::common::data::DataSet;
 use crate::common::settings;
-use crate::tool::Tool;
 
 /// A prime, which spreads consecutive turns over the keys.
 const STRIDE: u64 = 2_654_435_761;

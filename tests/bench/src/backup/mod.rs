@@ -8,18 +8,16 @@
 //! load (8), `PARTS` (raw,txn), `OUT` (directory for the data while it runs).
 
 mod checksum;
-#[path = "../common/mod.rs"]
-mod common;
 mod foreground;
 mod tool;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::common::data::{DataSet, Kind};
+use crate::common::settings;
+use crate::common::target::own_client;
 use client::Client;
-use common::data::{DataSet, Kind};
-use common::settings;
-use common::target::own_client;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options};
 use tool::Tool;
@@ -92,12 +90,7 @@ async fn measure(set: DataSet, parent: &Path) {
     assert_eq!(set.checksum(&client).await, checksum, "the restored data differs");
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-backup`");
-        return;
-    }
+pub async fn run() {
     let parent = settings::data_folder(settings::out_folder().as_deref());
     let (megabytes, jobs) = (settings::variable("MEGABYTES", 1024_u64), settings::variable("JOBS", 4).max(1));
     let value_bytes = settings::variable("VALUE_BYTES", 1024);

@@ -5,16 +5,13 @@
 //!
 //! Environment: `SECONDS` of one turn (0.5), `REPEATS` (50), `CLIENTS` (64), `CHANGES` (300000), `OUT` (folder for the data while it runs).
 
-#[path = "../common/mod.rs"]
-mod common;
-
 use std::time::{Duration, Instant};
 
+use crate::common::load::{self, PUT_KEYS, Phase, Random, VALUE_LEN, key};
+use crate::common::settings;
+use crate::common::target::own_client;
 use bytes::Bytes;
 use client::{ChangeFeed, Client, Mode};
-use common::load::{self, PUT_KEYS, Phase, Random, VALUE_LEN, key};
-use common::settings;
-use common::target::own_client;
 use test_cluster::process::cpu_ticks;
 use test_cluster::{Cluster, Options};
 
@@ -162,12 +159,7 @@ async fn carry(client: &Client) {
     );
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-changes`");
-        return;
-    }
+pub async fn run() {
     let data = settings::data_folder(settings::out_folder().as_deref());
     let cluster = Cluster::start_with(Options::default().parent(data)).await;
     let client = own_client(cluster.scheduler_addrs()).await;

@@ -7,50 +7,21 @@
 //!
 //! Environment: `PARTS` ("lookups,calls,turmoil"), `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64,256"), `OUT` (folder for the data while it runs).
 
-#[path = "../common/mod.rs"]
-mod common;
 mod lookups;
 mod turmoil;
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, key};
+use crate::common::settings;
+use crate::common::target::own_client;
 use bytes::Bytes;
 use client::Mode;
 use comfy_table::{CellAlignment, Table, presets};
-use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, key};
-use common::settings;
-use common::target::own_client;
 use test_cluster::{Cluster, Options};
 use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
 
 const WARM_UP: Duration = Duration::from_millis(700);
-
-/// Counts what is allocated.
-struct Counting;
-
-static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
-
-// SAFETY: everything is handed on to the system's allocator as it came.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
-        unsafe { System.dealloc(place, layout) }
-    }
-
-    unsafe fn realloc(&self, place: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        unsafe { System.realloc(place, layout, size) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Work {
@@ -128,23 +99,18 @@ fn processor_time() -> Duration {
 
 async fn measure(whose: &Whose, work: Work, clients: usize, time: Duration) -> Measured {
     let ready = (0..clients).map(|_| (whose.clone(), work)).collect();
-    let (before, allocated) = (processor_time(), ALLOCATIONS.load(Ordering::Relaxed));
+    let (before, allocated) = (processor_time(), crate::common::allocator::allocations());
     let phase = load::run_clients(ready, WARM_UP, time).await;
     // The warm-up counts for both sides of the division.
     let operations = phase.operations_per_second * (time + WARM_UP).as_secs_f64();
     Measured {
         micros: (processor_time() - before).as_secs_f64() * 1e6 / operations,
-        allocations: (ALLOCATIONS.load(Ordering::Relaxed) - allocated) as f64 / operations,
+        allocations: (crate::common::allocator::allocations() - allocated) as f64 / operations,
         phase,
     }
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-client`");
-        return;
-    }
+pub async fn run() {
     let parts = settings::parts(&["lookups", "calls", "turmoil"]);
     let data = settings::data_folder(settings::out_folder().as_deref());
     let start = || Cluster::start_with(Options::default().parent(data.clone()));

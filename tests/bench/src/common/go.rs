@@ -20,7 +20,7 @@ impl GoLoad {
     /// Compiles the program. Without Go, says so and returns `None`.
     pub fn build() -> Option<Self> {
         let program = test_cluster::default_parent().join("go-load");
-        let module = Path::new("../tests/clients/go");
+        let module = Path::new("../clients/go");
         match Command::new("go").current_dir(module).args(["build", "-o"]).arg(&program).arg("./bench").status() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 println!("Go is not installed (make setup-go); the rows of the Go clients are missing");

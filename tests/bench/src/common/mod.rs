@@ -1,8 +1,6 @@
 //! What the benchmarks share: settings from the environment, a closed-loop load with latencies, and etcd beside us.
 
-// Each benchmark compiles this module for itself and uses another part of it.
-#![allow(dead_code)]
-
+pub mod allocator;
 pub mod comparison;
 pub mod data;
 pub mod etcd;

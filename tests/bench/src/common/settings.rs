@@ -64,11 +64,6 @@ pub fn data_folder(out: Option<&Path>) -> PathBuf {
     folder
 }
 
-/// Whether cargo runs this as a benchmark. `cargo test --benches` starts the same program without the flag.
-pub fn is_benchmark_run() -> bool {
-    std::env::args().any(|argument| argument == "--bench")
-}
-
 /// The machine's load average as text; a busy machine makes a benchmark worthless, so it is printed.
 pub fn load_average() -> String {
     std::fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned()

@@ -13,18 +13,16 @@
 //! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` (1,16,64,256), `PARTS` (go,rust), `OUT` (directory
 //! for `etcd.json`, and for the data while it runs), `ETCD` (the program). Without etcd it says so and exits with 0.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod report;
 
 use std::time::{Duration, Instant};
 
-use common::comparison::in_turn;
-use common::go::{GoLoad, System};
-use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
-use common::members::{self, Members};
-use common::settings;
-use common::target::{Target, connect, own_client};
+use crate::common::comparison::in_turn;
+use crate::common::go::{GoLoad, System};
+use crate::common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
+use crate::common::members::{self, Members};
+use crate::common::settings;
+use crate::common::target::{Target, connect, own_client};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use report::{Row, Side};
@@ -47,12 +45,7 @@ struct Bench {
     phase: Duration,
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-etcd`");
-        return;
-    }
+pub async fn run() {
     let Some(binary) = members::find_binary() else {
         println!("etcd is not installed (Debian and Ubuntu: apt-get install etcd-server); the comparison is skipped");
         return;

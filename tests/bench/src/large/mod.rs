@@ -7,8 +7,6 @@
 //! (3), `OUT` (directory for the data while it runs), `ETCD` (the program), and `ETCD_MEGABYTES`, the largest size for
 //! etcd (2000, about its default quota).
 
-#[path = "../common/mod.rs"]
-mod common;
 mod servers;
 mod workload;
 
@@ -17,10 +15,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use crate::common::data::{DataSet, Kind};
+use crate::common::load::{self, CLIENTS_PER_CONNECTION, Phase, median};
+use crate::common::{members, settings};
 use comfy_table::{Table, presets};
-use common::data::{DataSet, Kind};
-use common::load::{self, CLIENTS_PER_CONNECTION, Phase, median};
-use common::{members, settings};
 use servers::Servers;
 use test_cluster::process;
 use workload::{Worker, Workload};
@@ -93,12 +91,7 @@ fn table(header: &[&str]) -> Table {
     table
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-large`");
-        return;
-    }
+pub async fn run() {
     let duration = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
     let (repeats, clients) = (settings::variable("REPEATS", 3).max(1), settings::variable("CLIENTS", 64).max(1));
     let (sizes, etcd_limit) = (settings::list("MEGABYTES", &[500, 5000]), settings::variable("ETCD_MEGABYTES", 2000));

@@ -8,11 +8,11 @@ use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, process};
 
+use super::workload::Connection;
 use crate::common::data::DataSet;
 use crate::common::etcd;
 use crate::common::members::Members;
 use crate::common::target::{connect, own_client};
-use crate::workload::Connection;
 
 const BOUND: Duration = Duration::from_secs(900);
 /// Servers that together use less than this percentage of a core have no background work.

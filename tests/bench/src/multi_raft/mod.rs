@@ -10,23 +10,16 @@
 //! Environment: `PARTS` (a list of the names above; all of them), `REGIONS` (1000), `SPLITS` (50), `BYTES` (of the large region; 1 GiB), `OUT` (folder for `raftstore.json`, and for
 //! the data while it runs).
 
-#[path = "../common/mod.rs"]
-mod common;
 mod regions;
 mod report;
 mod simulated;
 mod snapshot;
 mod splits;
 
-use common::settings;
+use crate::common::settings;
 use report::Report;
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-raftstore`");
-        return;
-    }
+pub async fn run() {
     let parts = settings::parts(&["simulated", "regions", "awake", "splits", "snapshot"]);
     let is_wanted = |part| parts.contains(&part);
     let out = settings::out_folder();

@@ -10,8 +10,8 @@ use proto::kvrpcpb::SplitRegionRequest;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, process, rpc, status};
 
+use super::report::{Goal, Report};
 use crate::common::target::own_client;
-use crate::report::{Goal, Report};
 
 /// How long the cluster is left alone before it is measured, and how long processor time is counted.
 const IDLE: Duration = Duration::from_secs(10);

@@ -20,7 +20,7 @@ use test_cluster::{Cluster, Options, process, rpc, status};
 use tikv_client::RawClient;
 use tokio::sync::watch;
 
-use crate::report::{Goal, Report};
+use super::report::{Goal, Report};
 
 const SETTINGS: &str = "[raftstore]\n\
     region-max-size = \"64GiB\"\nregion-split-size = \"64GiB\"\nregion-max-keys = 1000000000\nregion-split-keys = 1000000000\n";

@@ -11,7 +11,7 @@ use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, rpc};
 use tikv_client::RawClient;
 
-use crate::report::{Goal, Report};
+use super::report::{Goal, Report};
 
 const CLIENTS: usize = 16;
 const WARM_UP: Duration = Duration::from_secs(3);

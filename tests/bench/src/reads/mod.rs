@@ -9,18 +9,16 @@
 //! Without etcd its row is missing.
 
 mod batched;
-#[path = "../common/mod.rs"]
-mod common;
 mod report;
 mod work;
 
 use std::time::{Duration, Instant};
 
+use crate::common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
+use crate::common::members::{self, Members};
+use crate::common::settings;
+use crate::common::target::{Target, connect};
 use batched::Batched;
-use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
-use common::members::{self, Members};
-use common::settings;
-use common::target::{Target, connect};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use report::Report;
@@ -46,12 +44,7 @@ struct Bench {
     members: Option<Members>,
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-reads`");
-        return;
-    }
+pub async fn run() {
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
     let repeats: usize = settings::variable("REPEATS", 3).max(1);
     let data = settings::data_folder(settings::out_folder().as_deref());

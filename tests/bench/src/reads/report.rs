@@ -2,8 +2,8 @@
 
 use comfy_table::{CellAlignment, Table, presets};
 
-use crate::Measured;
-use crate::work::Work;
+use super::Measured;
+use super::work::Work;
 
 /// The results of a run.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::batched::Batched;
+use super::batched::Batched;
 use crate::common::load::{Client, PRELOADED_KEYS, Random, key};
 use crate::common::target::Target;
 

@@ -6,19 +6,17 @@
 //! Environment: `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` (1,64), `PARTS` (go,own,rust), `OUT` (directory for
 //! `txn.json`, and for the data while it runs), `ETCD` (the program). Without etcd or Go, their rows are missing.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod work;
 
 use std::time::Duration;
 
+use crate::common::comparison::{self, Ratio};
+use crate::common::go::{GoLoad, System};
+use crate::common::load::{self, CLIENTS_PER_CONNECTION, PRELOADED_KEYS, Phase, VALUE_LEN, key, median};
+use crate::common::members::{self, Members};
+use crate::common::settings;
+use crate::common::target::{Target, connect, own_client};
 use comfy_table::{CellAlignment, Table, presets};
-use common::comparison::{self, Ratio};
-use common::go::{GoLoad, System};
-use common::load::{self, CLIENTS_PER_CONNECTION, PRELOADED_KEYS, Phase, VALUE_LEN, key, median};
-use common::members::{self, Members};
-use common::settings;
-use common::target::{Target, connect, own_client};
 use test_cluster::{Cluster, Options};
 use tikv_client::{RawClient, TransactionClient};
 use work::{Connection, Work};
@@ -88,12 +86,7 @@ impl Bench {
     }
 }
 
-#[tokio::main]
-async fn main() {
-    if !settings::is_benchmark_run() {
-        println!("run this benchmark with `make bench-txn`");
-        return;
-    }
+pub async fn run() {
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
     let repeats: usize = settings::variable("REPEATS", 3).max(1);
     let (parts, out) = (settings::parts(&["go", "own", "rust"]), settings::out_folder());

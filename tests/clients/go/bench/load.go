@@ -50,7 +50,7 @@ func transactionAmong(keys int) operation {
 	}
 }
 
-// A phase is the result of a run, as `Phase` in server/benches/common/load.rs.
+// A phase is the result of a run, as `Phase` in tests/bench/src/common/load.rs.
 type phase struct {
 	OperationsPerSecond float64 `json:"operations_per_second"`
 	P50Micros           int64   `json:"p50_micros"`

@@ -15,7 +15,7 @@ import (
 	"github.com/pingcap/log"
 )
 
-// The keys and values, as in server/benches/common/load.rs.
+// The keys and values, as in tests/bench/src/common/load.rs.
 const (
 	preloadedKeys = 10_000
 	putKeys       = 100_000
