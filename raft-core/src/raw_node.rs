@@ -197,6 +197,12 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.set_apply_paused(is_paused);
     }
 
+    /// Drops all durable entries from memory, including uncommitted ones. They are later read from the storage.
+    #[cfg(not(core_only))]
+    pub fn evict_persisted_entries(&mut self) {
+        self.raft.log.evict_persisted_entries();
+    }
+
     /// Changes [`Config::apply_unpersisted_limit`].
     pub fn set_apply_unpersisted_limit(&mut self, limit: u64) {
         self.raft.log.set_apply_unpersisted_limit(limit);

@@ -22,6 +22,9 @@ use slog::debug;
 use crate::raft::Raft;
 use crate::{Error, ReadState, Result, Storage};
 
+/// With this many pending reads, as behind a stalled state machine, a leader ignores forwarded ones.
+const MAX_PENDING: usize = 4096;
+
 /// A read that waits for its round.
 #[derive(Clone, Debug, Hash)]
 struct PendingRead {
@@ -151,6 +154,7 @@ impl<S: Storage> Raft<S> {
     /// A follower asks for a read. A leader that cannot tell yet stays silent, and the follower asks again.
     pub(crate) fn handle_read_request(&mut self, request: Message) {
         let able = self.is_leader() && self.committed_in_term() && self.tracker.get(request.from).is_some();
+        let able = able && self.reads.len() + self.reads.unapplied.len() < MAX_PENDING;
         let context = request.entries.into_iter().next().filter(|_| able);
         match context {
             Some(entry) => self.enqueue_read(request.from, entry.data),

@@ -288,6 +288,11 @@ impl<S: Storage> RaftLog<S> {
         self.apply_unpersisted_limit = limit;
     }
 
+    #[cfg(not(core_only))]
+    pub(crate) fn evict_persisted_entries(&mut self) {
+        self.unstable.forget(self.persisted);
+    }
+
     /// See [`crate::RawNode::set_apply_paused`].
     pub fn set_apply_paused(&mut self, is_paused: bool) {
         self.is_apply_paused = is_paused;

@@ -168,7 +168,7 @@ impl Unstable {
         entries
     }
 
-    /// Drops the entries up to `index`. They must be on disk, and the state machine must have them.
+    /// Drops the entries up to `index`. They must be on disk.
     pub fn forget(&mut self, index: u64) {
         let count = (index + 1).saturating_sub(self.offset);
         if count == 0 {
