@@ -173,15 +173,23 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     fn apply_waiting(&mut self, first: ApplyWork) -> Result<usize> {
+        #[cfg(not(core_only))]
+        let mut bytes = hooks::task_bytes(&first);
         self.work(first)?;
         let mut count = 1;
         while count < TASKS_PER_ROUND {
             let Ok(task) = self.tasks.try_recv() else { break };
             self.gauge.advance();
+            #[cfg(not(core_only))]
+            {
+                bytes += hooks::task_bytes(&task);
+            }
             self.work(task)?;
             count += 1;
         }
         self.flush()?;
+        #[cfg(not(core_only))]
+        hooks::after_apply_round(self, bytes);
         self.report();
         Ok(count)
     }

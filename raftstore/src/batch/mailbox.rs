@@ -18,7 +18,12 @@ use std::{
     },
 };
 
+#[cfg(not(core_only))]
+use crate::ext::memory::Charge;
 use crate::message::ApplyReport;
+
+#[cfg(core_only)]
+type Charge = Option<()>;
 
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);
@@ -34,7 +39,7 @@ pub(crate) enum Mail<M> {
 /// Queue and resting place of a state machine `F` with messages `M`.
 pub struct Mailbox<F, M> {
     /// No channel: a store has very many mailboxes, and those are large even when they are empty.
-    queue: Mutex<VecDeque<Mail<M>>>,
+    queue: Mutex<VecDeque<(Mail<M>, Charge)>>,
     /// Messages in the queue. Kept apart from it so that one load tells it.
     length: AtomicUsize,
     capacity: usize,
@@ -83,10 +88,15 @@ impl<F, M> Mailbox<F, M> {
 
     /// Queues a message, unless the mailbox is full. Senders at the same moment may overshoot the capacity by one each.
     pub fn try_push(&self, message: M) -> Result<(), Full<M>> {
+        self.try_push_charged(message, Charge::default())
+    }
+
+    /// The same, and keeps `charge` while the message is queued.
+    pub(crate) fn try_push_charged(&self, message: M, charge: Charge) -> Result<(), Full<M>> {
         if self.length.load(Ordering::Relaxed) >= self.capacity {
             return Err(Full(message));
         }
-        self.push(message);
+        self.push_charged(Mail::Message(message), charge);
         Ok(())
     }
 
@@ -96,11 +106,15 @@ impl<F, M> Mailbox<F, M> {
     }
 
     pub(crate) fn push_mail(&self, mail: Mail<M>) {
-        self.length.fetch_add(1, Ordering::SeqCst);
-        self.queue().push_back(mail);
+        self.push_charged(mail, Charge::default());
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Mail<M>>> {
+    fn push_charged(&self, mail: Mail<M>, charge: Charge) {
+        self.length.fetch_add(1, Ordering::SeqCst);
+        self.queue().push_back((mail, charge));
+    }
+
+    fn queue(&self) -> MutexGuard<'_, VecDeque<(Mail<M>, Charge)>> {
         self.queue.lock().expect("invariant: the lock is not poisoned")
     }
 
@@ -141,7 +155,7 @@ impl<F, M> Mailbox<F, M> {
 
     /// The next message.
     pub(crate) fn pop_mail(&self) -> Option<Mail<M>> {
-        let message = self.queue().pop_front()?;
+        let (message, _charge) = self.queue().pop_front()?;
         self.length.fetch_sub(1, Ordering::Relaxed);
         Some(message)
     }

@@ -311,7 +311,7 @@ impl<E: Engine> Router<E> {
             self.shared.metrics.commands_refused.inc();
             return message.refuse(Refusal::RegionNotFound { region_id });
         };
-        match mailbox.try_push(message) {
+        match self.try_push(&mailbox, message) {
             Ok(()) => self.notify(region_id, &mailbox),
             Err(Full(message)) => {
                 self.shared.metrics.commands_refused.inc();
@@ -337,7 +337,7 @@ impl<E: Engine> Router<E> {
                 self.without_peer(message);
                 continue;
             };
-            match mailbox.try_push(PeerMessage::Raft(Box::new(message))) {
+            match self.try_push(&mailbox, PeerMessage::Raft(Box::new(message))) {
                 Ok(()) if mailbox.is_closed() => self.empty(region_id, &mailbox),
                 Ok(()) => mailboxes.push(mailbox),
                 Err(Full(_)) => self.shared.metrics.messages_dropped.inc(),
@@ -355,15 +355,20 @@ impl<E: Engine> Router<E> {
         }
     }
 
+    #[cfg(core_only)]
+    fn try_push<F, M>(&self, mailbox: &Mailbox<F, M>, message: M) -> Result<(), Full<M>> {
+        mailbox.try_push(message)
+    }
+
     fn push_raft(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, message: PeerMessage<E::Snapshot>) {
-        match mailbox.try_push(message) {
+        match self.try_push(mailbox, message) {
             Ok(()) => self.notify(region_id, mailbox),
             Err(Full(_)) => self.shared.metrics.messages_dropped.inc(),
         }
     }
 
     fn without_peer(&self, message: RaftMessage) {
-        if self.shared.store.try_push(StoreMessage::Raft(Box::new(message))).is_err() {
+        if self.try_push(&self.shared.store, StoreMessage::Raft(Box::new(message))).is_err() {
             self.shared.metrics.messages_dropped.inc();
         }
         self.notify_store();

@@ -18,6 +18,7 @@
 //! | [`keyspace`] | Assigns a region to a keyspace |
 //! | [`lease`] | Serves reads without a quorum, under a leader lease |
 //! | [`liveness`] | Tracks which other stores are alive |
+//! | `memory` | Bounds the memory of writes and log entries for the whole store |
 //! | `memory_locks` | Logs in-memory pessimistic locks before their keys get another leader |
 //! | [`merge`] | Merges two adjacent regions |
 //! | `partition` | Moves leadership away from a store that the scheduler or clients cannot reach |
@@ -44,6 +45,8 @@ pub(crate) mod hooks;
 pub mod keyspace;
 pub mod lease;
 pub mod liveness;
+#[cfg(not(core_only))]
+pub(crate) mod memory;
 mod memory_locks;
 pub mod merge;
 mod partition;

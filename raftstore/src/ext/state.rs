@@ -38,6 +38,8 @@ pub(crate) struct Extensions {
     pub(super) deferred_reads: Vec<eraftpb::Message>,
     /// Whether all locks currently go to the log, including those that could stay in memory.
     pub(super) are_locks_logged: bool,
+    #[cfg(not(core_only))]
+    pub(super) memory: super::memory::Account,
     pub(super) hibernation: Hibernation,
     pub(super) merges: Merges,
     pub(super) unsplittable: Option<Unsplittable>,
@@ -122,6 +124,8 @@ pub(crate) struct SharedExtensions {
     /// The stores that share a region with this one and send no pings.
     pub(super) unheard_stores: Mutex<Vec<u64>>,
     pub(super) last_tick: LastTick,
+    #[cfg(not(core_only))]
+    pub(super) memory: super::memory::Quotas,
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,
     pub(super) disks: Disks,

@@ -97,6 +97,17 @@ impl EntryCache {
     }
 }
 
+#[cfg(not(core_only))]
+impl<E: storage::Engine> super::PeerStorage<E> {
+    pub(crate) fn cached_bytes(&self) -> u64 {
+        self.cache.bytes
+    }
+
+    pub(crate) fn evict_to(&mut self, index: u64) {
+        self.cache.evict_to(index);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -44,3 +44,26 @@ fn a_stalled_apply_worker_gets_a_bounded_queue_and_catches_up_from_the_log() {
     assert!(same_data(&mut cluster, leader, follower));
     assert_eq!(restored(&mut cluster, follower), 0);
 }
+
+#[cfg(not(core_only))]
+#[test]
+fn regions_that_wait_for_the_apply_quota_resume_from_the_log_without_a_tick() {
+    use crate::split::{header_of, parts, split_at};
+
+    let (mut cluster, leader) = with_config(Config::default());
+    let keys = ["a", "c", "e", "g"];
+    let split = cluster.admin(cluster.header(leader), split_at(&["b", "d", "f"]));
+    cluster.settle();
+    cluster.store(leader).parts.as_ref().unwrap().router.set_entry_quotas(1);
+    cluster.lazy.insert(leader);
+    let mut writes = Vec::new();
+    for (region, key) in parts(&split).iter().zip(keys) {
+        writes.push(cluster.write(header_of(region, leader), vec![put(key, "1")]));
+        cluster.settle();
+    }
+    assert_eq!(cluster.store(leader).parts.as_ref().unwrap().apply_workers[0].tasks().len(), 1);
+
+    cluster.lazy.clear();
+    cluster.settle();
+    assert!(writes.iter().all(|write| write.given().is_ok()));
+}

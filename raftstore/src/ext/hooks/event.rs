@@ -106,5 +106,7 @@ pub(crate) fn on_stop<E: Engine>(peer: &mut Peer<E>) {
     peer.ext.lease.end(&peer.context.leases);
     peer.ext.drain = Default::default();
     #[cfg(not(core_only))]
+    drop(std::mem::take(&mut peer.ext.memory));
+    #[cfg(not(core_only))]
     std::mem::take(&mut peer.ext.followers);
 }

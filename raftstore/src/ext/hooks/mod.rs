@@ -60,3 +60,9 @@ pub(crate) use tick::{
 pub(crate) use worker::{
     after_apply_write, before_apply_write, intercept_destroy, on_apply_error, on_apply_work, on_persist, on_scan_error,
 };
+#[cfg(not(core_only))]
+pub(crate) use {
+    request::check_write_size,
+    tick::{may_apply, on_ready},
+    worker::{after_apply_round, task_bytes},
+};

@@ -19,6 +19,12 @@ pub(crate) fn check_write<E: Engine>(router: &Router<E>, command: &WriteCommand)
     router.check_space(&command.header, adds_data).map_err(|error| Refusal::ServerIsBusy { reason: error.to_string() })
 }
 
+/// The last check of a write, before the leader queues it.
+#[cfg(not(core_only))]
+pub(crate) fn check_write_size<E: Engine>(peer: &mut Peer<E>, bytes: usize) -> Result<(), Refusal> {
+    peer.reserve_write(bytes)
+}
+
 /// Checks that the leader serves reads and writes at all.
 pub(crate) fn check_request<E: Engine>(peer: &Peer<E>) -> Result<(), Refusal> {
     if peer.is_frozen() {

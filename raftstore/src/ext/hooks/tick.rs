@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use storage::Engine;
 
+#[cfg(not(core_only))]
+use crate::message::{ApplyWork, PersistTask};
 use crate::{
     batch::{PeerMailbox, Router},
     error::Result,
@@ -88,8 +90,22 @@ pub(crate) fn may_request_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
     peer.charge_snapshots()
 }
 
+/// Whether the next `Ready` may have committed entries.
+#[cfg(not(core_only))]
+pub(crate) fn may_apply<E: Engine>(peer: &mut Peer<E>) -> bool {
+    peer.take_apply_turn()
+}
+
+/// A `Ready` has resulted in these tasks.
+#[cfg(not(core_only))]
+pub(crate) fn on_ready<E: Engine>(peer: &mut Peer<E>, persist: &[PersistTask], apply: &[ApplyWork]) {
+    peer.charge_tasks(persist, apply);
+}
+
 /// The round's `Ready`s are handled.
 pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
+    #[cfg(not(core_only))]
+    peer.settle_memory();
     peer.finish_drain();
     #[cfg(not(core_only))]
     peer.charge_followers();
@@ -107,4 +123,6 @@ pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>) {
     if let Some(command) = peer.take_command_for_target() {
         router.admin(*command);
     }
+    #[cfg(not(core_only))]
+    router.wake_apply_waiter();
 }

@@ -41,6 +41,18 @@ pub(crate) fn on_apply_work<E: Engine>(worker: &mut ApplyWorker<E>, work: ApplyW
     Ok(None)
 }
 
+/// The size of a task, for [`after_apply_round`].
+#[cfg(not(core_only))]
+pub(crate) fn task_bytes(work: &ApplyWork) -> u64 {
+    crate::ext::memory::Payload::payload_bytes(work)
+}
+
+/// The apply worker has finished tasks of this total size.
+#[cfg(not(core_only))]
+pub(crate) fn after_apply_round<E: Engine>(worker: &ApplyWorker<E>, bytes: u64) {
+    worker.router.release_applied(bytes);
+}
+
 /// The apply worker is about to destroy a peer.
 pub(crate) fn intercept_destroy<E: Engine>(worker: &mut ApplyWorker<E>, region_id: u64) -> Result<bool> {
     worker.destroy_source(region_id)

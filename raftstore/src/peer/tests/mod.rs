@@ -1,6 +1,8 @@
 //! Tests of one peer alone. The test plays the other peers and the other stages, and checks the peer's effects.
 
 mod membership;
+#[cfg(not(core_only))]
+mod memory;
 mod proposals;
 mod ready;
 mod splits;

@@ -43,7 +43,7 @@ impl<E: Engine> Peer<E> {
         self.proposals.writes.push(command);
     }
 
-    fn check_write(&self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
+    fn check_write(&mut self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
         self.check_write_header(&command.header)?;
         command.write.check_keys(&self.region)?;
         let config = &self.context.config;
@@ -56,6 +56,8 @@ impl<E: Engine> Peer<E> {
                 reason: format!("too many pending writes in region {}", self.region.id),
             });
         }
+        #[cfg(not(core_only))]
+        hooks::check_write_size(self, bytes)?;
         Ok(())
     }
 
