@@ -29,6 +29,8 @@ pub(super) fn config(id: u64, applied: u64, seed: u64) -> Config {
         seed,
         election_tick: ELECTION_TICKS,
         heartbeat_tick: 2,
+        // A member that catches up gets this much at once, and its heartbeats wait behind it.
+        max_inflight_bytes: 4 << 20,
         pre_vote: true,
         check_quorum: true,
         may_have_followed: true,

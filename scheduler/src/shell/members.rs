@@ -33,6 +33,8 @@ const TRANSFER_WAIT: Duration = Duration::from_millis(1500);
 const JOIN_RETRY: Duration = Duration::from_millis(250);
 /// How often a scheduler looks whether the others know it.
 const CHECK: Duration = Duration::from_secs(5);
+/// The largest Raft message, which is a snapshot of the whole state. This is protobuf's own limit.
+const MAX_MESSAGE_BYTES: usize = 2 << 30;
 
 /// Implements the service.
 pub(crate) struct MemberService<E: Engine>(pub(crate) Arc<Node<E>>);
@@ -99,9 +101,12 @@ impl<E: Engine> Members for MemberService<E> {
                 piece = pieces.message() => piece?,
             };
             let Some(Piece { data, continues }) = piece else { return Ok(Response::new(Done {})) };
+            if message.len() + data.len() > MAX_MESSAGE_BYTES {
+                return Err(Status::resource_exhausted("the Raft message exceeds the limit of 2 GiB"));
+            }
             message.extend_from_slice(&data);
             if !continues {
-                let whole = Message::decode(message.split().freeze());
+                let whole = Message::decode(std::mem::take(&mut message).freeze());
                 let whole = whole.map_err(|error| Status::invalid_argument(error.to_string()))?;
                 if whole.to != self.0.own.member_id {
                     let (wanted, own) = (whole.to, self.0.own.member_id);

@@ -33,6 +33,7 @@ mod server;
 mod streams;
 mod transport;
 mod tso_window;
+mod unsent;
 
 pub use error::{Error, Result};
 #[cfg(feature = "rocksdb")]

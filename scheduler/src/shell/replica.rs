@@ -337,7 +337,11 @@ impl<E: Engine> Replica<E> {
     }
 
     pub(crate) fn step(&self, message: Message) {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).insert(message.from, Instant::now());
+        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        if heard.insert(message.from, Instant::now()).is_none() {
+            heard.retain(|_, last| last.elapsed() < SILENCE);
+        }
+        drop(heard);
         self.drive(|member, _| member.step(message));
     }
 }

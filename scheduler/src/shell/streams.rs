@@ -17,6 +17,9 @@ use crate::state::Error;
 /// Answers that gRPC has not taken yet; a client that does not read stops being served, and costs no more than these.
 const OUTGOING: usize = 64;
 
+/// A larger response is queued only when gRPC has taken all earlier ones.
+const SMALL: usize = 1 << 10;
+
 /// What a stream's task does with one request. It may keep the sender of the answers.
 type Handler<E, Req, Resp> = fn(&Node<E>, Req, &mpsc::Sender<Result<Resp, Status>>) -> Result<Resp, Status>;
 
@@ -32,7 +35,7 @@ pub(crate) fn serve<E, Req, Resp>(
 where
     E: Engine,
     Req: Send + 'static,
-    Resp: Send + 'static,
+    Resp: prost::Message + 'static,
 {
     let (answers, outgoing) = mpsc::channel(OUTGOING);
     tokio::spawn(async move {
@@ -49,6 +52,9 @@ where
                 Ok(None) => return,
                 Err(status) => Err(status),
             };
+            if answer.as_ref().is_ok_and(|answer| answer.encoded_len() > SMALL) {
+                drop(answers.reserve_many(OUTGOING).await);
+            }
             let last = answer.is_err();
             if answers.send(answer).await.is_err() || last {
                 return;

@@ -20,7 +20,7 @@ use raft_core::eraftpb::{Message, MessageType};
 use security::Security;
 use slog::{Logger, debug, info};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,6 +32,8 @@ use crate::group::Identity;
 
 /// Messages that wait for a stream.
 const QUEUE: usize = 1024;
+/// The bytes of their entries. Flow control alone does not bound them, because Raft resends what seems lost.
+const QUEUE_BYTES: usize = 32 << 20;
 /// Bytes in a piece: less than what gRPC takes as one message.
 const PIECE: usize = 1 << 20;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,11 +63,14 @@ struct Dialer {
     logger: Logger,
 }
 
+type Queued = (Message, OwnedSemaphorePermit);
+
 struct Link {
     address: String,
     /// The address in the member's record. If that changes, it replaces one that the member has named.
     recorded: String,
-    queue: mpsc::Sender<Message>,
+    queue: mpsc::Sender<Queued>,
+    quota: Arc<Semaphore>,
     task: AbortHandle,
 }
 
@@ -119,7 +124,8 @@ impl Transport {
     fn open_link(&self, member_id: u64, address: &str) -> Link {
         let (queue, messages) = mpsc::channel(QUEUE);
         let task = self.runtime.spawn(self.dialer.clone().keep_open(member_id, address.to_owned(), messages));
-        Link { address: address.to_owned(), recorded: address.to_owned(), queue, task: task.abort_handle() }
+        let quota = Arc::new(Semaphore::new(QUEUE_BYTES));
+        Link { address: address.to_owned(), recorded: address.to_owned(), queue, quota, task: task.abort_handle() }
     }
 
     /// Adopts the address in the metadata of an incoming stream that has passed [`check_sender`].
@@ -155,8 +161,11 @@ impl Transport {
         if message.msg_type() == MessageType::MsgSnapshot {
             self.runtime.spawn(self.dialer.clone().send_snapshot(link.address.clone(), message));
         } else {
+            let bytes = message.entries.iter().map(raft_core::entry_size).sum::<u64>().min(QUEUE_BYTES as u64);
             // Who is so far behind hears of it with the next heartbeat.
-            drop(link.queue.try_send(message));
+            if let Ok(permit) = link.quota.clone().try_acquire_many_owned(bytes as u32) {
+                drop(link.queue.try_send((message, permit)));
+            }
         }
     }
 }
@@ -169,12 +178,12 @@ impl Dialer {
         }
     }
 
-    async fn keep_open(self: Arc<Self>, to: u64, address: String, mut messages: mpsc::Receiver<Message>) {
+    async fn keep_open(self: Arc<Self>, to: u64, address: String, mut messages: mpsc::Receiver<Queued>) {
         let mut pause = FIRST_PAUSE;
         loop {
             let (pieces, outgoing) = mpsc::channel(16);
             let fed = async {
-                while let Some(message) = messages.recv().await {
+                while let Some((message, _permit)) = messages.recv().await {
                     if !send_pieces(&pieces, &message).await {
                         break;
                     }

@@ -262,3 +262,29 @@ async fn a_watch_gets_no_progress_before_its_start() {
     let progress = watches.next().await;
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 3));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_watch_events_end_only_the_streams_of_their_connection() {
+    let scheduler = TestScheduler::start().await;
+    KvClient::new(scheduler.channel().await).put(put("a", vec![0; 1 << 20])).await.unwrap();
+    let from_start = WatchCreateRequest { start_revision: 1, ..create("a") };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(from_start.clone())) };
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", scheduler.address)).unwrap();
+    let mut stalled =
+        WatchClient::new(proto::client::connect(endpoint.initial_stream_window_size(1024)).await.unwrap());
+    let mut streams = Vec::new();
+    for _ in 0..100 {
+        let mut stream = stalled.watch(tokio_stream::once(request.clone())).await.unwrap().into_inner();
+        // The first response may share its frame with the event, so the stream stays unread.
+        streams.push(async move {
+            stream.message().await?;
+            stream.message().await
+        });
+    }
+    let error = timeout(BOUND, streams.pop().unwrap()).await.unwrap().map(drop).unwrap_err();
+    assert!(error.code() == Code::Unavailable && error.message().contains("memory quota"), "{error}");
+
+    let mut other = Watches::open(&scheduler).await;
+    other.create(from_start).await;
+    assert_eq!(other.next().await.events.len(), 1);
+}

@@ -19,6 +19,9 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::service::Routes;
 
+use crate::shell::ext::etcd::remote_address;
+use crate::shell::unsent::{EXHAUSTED, Unsent};
+
 const NOT_STARTED: &str = "the scheduler has not finished starting: retry, or see its /ready and its log";
 /// How long a request waits for the end of the start.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -37,13 +40,14 @@ pub(super) struct Started {
 pub(super) struct Gate {
     started: watch::Receiver<Option<Arc<Started>>>,
     is_stopping: Arc<AtomicBool>,
+    unsent: Unsent,
 }
 
 impl Gate {
     /// A closed gate, and the sender that opens it. Dropping the sender first fails the requests that wait.
     pub(super) fn closed() -> (watch::Sender<Option<Arc<Started>>>, Self) {
         let (opener, started) = watch::channel(None);
-        (opener, Self { started, is_stopping: Arc::default() })
+        (opener, Self { started, is_stopping: Arc::default(), unsent: Unsent::default() })
     }
 
     pub(super) fn set_stopping(&self) {
@@ -72,10 +76,16 @@ async fn ready(State(gate): State<Gate>) -> Response {
 }
 
 async fn other_page(State(gate): State<Gate>, request: Request) -> Response {
+    let (unsent, client) = (gate.unsent.clone(), remote_address(&request));
     let Some(mut pages) = gate.wait().await.map(|started| started.pages.clone()) else {
         return unavailable(NOT_STARTED);
     };
-    pages.call(request).await.into_response()
+    let (head, body) = pages.call(request).await.into_response().into_parts();
+    match axum::body::to_bytes(body, usize::MAX).await.map(|page| unsent.charge(client, page)) {
+        Ok(Some(page)) => Response::from_parts(head, page.into()),
+        Ok(None) => unavailable(EXHAUSTED),
+        Err(error) => unavailable(&error.to_string()),
+    }
 }
 
 fn unavailable(reason: &str) -> Response {
@@ -92,10 +102,10 @@ impl Service<http::Request<Body>> for Gate {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let gate = self.clone();
+        let (gate, unsent, client) = (self.clone(), self.unsent.clone(), remote_address(&request));
         Box::pin(async move {
             match gate.wait().await.map(|started| started.calls.clone()) {
-                Some(mut calls) => calls.call(request).await,
+                Some(mut calls) => calls.call(request).await.map(|response| unsent.limit(client, response)),
                 None => Ok(Status::unavailable(NOT_STARTED).into_http()),
             }
         })

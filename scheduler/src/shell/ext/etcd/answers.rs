@@ -53,7 +53,10 @@ pub(super) struct Taken {
 /// Ties a response's reservation, if any, to its bytes.
 pub(super) fn follow(mut response: http::Response<Body>) -> http::Response<Body> {
     match response.extensions_mut().remove::<Taken>() {
-        Some(taken) => response.map(|body| Body::new(Held { body, taken })),
+        Some(taken) => {
+            response.extensions_mut().insert(crate::shell::unsent::Reserved);
+            response.map(|body| Body::new(Held { body, taken }))
+        }
         None => response,
     }
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::SortTarget;
-use proto::etcdserverpb::{DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, ResponseHeader};
+use proto::etcdserverpb::{
+    DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, ResponseHeader, WatchCreateRequest,
+};
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest, ProclaimResponse,
@@ -17,7 +19,7 @@ use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::Engine;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -36,6 +38,7 @@ struct Waiter<E: Engine> {
     /// The proof of ownership that the client gets.
     key: LeaderKey,
     is_owner: bool,
+    _memory: OwnedSemaphorePermit,
 }
 
 impl<E: Engine> Drop for Waiter<E> {
@@ -79,8 +82,15 @@ fn header<E: Engine>(etcd: &Etcd<E>) -> Option<ResponseHeader> {
 }
 
 impl<E: Engine> EtcdService<E> {
+    /// Charges a call that waits for changes under `name` like a watch.
+    fn reserve_memory(&self, name: &Bytes) -> Result<OwnedSemaphorePermit, Status> {
+        let watch = WatchCreateRequest { key: name.clone(), range_end: name.clone(), ..Default::default() };
+        super::watch::reserve_memory(&self.0, &watch).map_err(Status::resource_exhausted)
+    }
+
     /// Puts the contender's key. A lease that already has one keeps its position.
     fn enqueue(&self, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
+        let memory = self.reserve_memory(&name)?;
         let key = self.0.with_etcd(|etcd, now_ms| {
             let lease = match lease {
                 0 => {
@@ -101,7 +111,7 @@ impl<E: Engine> EtcdService<E> {
             };
             Ok(LeaderKey { name: name.clone(), key, rev, lease })
         })?;
-        Ok(Waiter { node: self.0.clone(), name, key, is_owner: false })
+        Ok(Waiter { node: self.0.clone(), name, key, is_owner: false, _memory: memory })
     }
 
     /// Waits until all older keys are deleted, and returns the proof of ownership.
@@ -120,6 +130,8 @@ impl<E: Engine> EtcdService<E> {
                 waiter.is_owner = true;
                 return Ok(waiter.key.clone());
             }
+            // With a copy in each waiter, the memory would be quadratic in their number.
+            drop(queue);
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
                 _ = revisions.changed() => {}
@@ -172,7 +184,9 @@ impl<E: Engine> Election for EtcdService<E> {
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let (responses, outgoing) = mpsc::channel(1);
         let (service, name) = (Self(self.0.clone()), request.into_inner().name);
+        let memory = self.reserve_memory(&name)?;
         tokio::spawn(async move {
+            let _memory = memory;
             if let Err(status) = service.stream_leaders(&name, &responses).await {
                 drop(responses.send(Err(status)).await);
             }

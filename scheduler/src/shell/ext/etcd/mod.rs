@@ -33,7 +33,7 @@ use tonic::{Response, Status};
 use self::answers::{AnswerMemory, Taken};
 pub(crate) use self::lease::end_leases;
 pub(crate) use self::links::Links;
-pub(crate) use self::to_leader::ToLeader;
+pub(crate) use self::to_leader::{ToLeader, remote_address};
 use crate::ext::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
 use crate::group::Replicated;
 use crate::shell::access::{Loaded, QUEUE_TIMEOUT};

@@ -110,7 +110,7 @@ where
     }
 }
 
-fn remote_address(request: &http::Request<Body>) -> Option<SocketAddr> {
+pub(crate) fn remote_address<B>(request: &http::Request<B>) -> Option<SocketAddr> {
     let with_tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref);
     with_tls.or(request.extensions().get())?.remote_addr()
 }

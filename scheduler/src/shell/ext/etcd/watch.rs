@@ -22,7 +22,7 @@ use crate::shell::node::Node;
 use crate::shell::streams::Answers;
 
 /// Answers that gRPC has not taken yet.
-pub(super) const OUTGOING: usize = 4;
+pub(super) const OUTGOING: usize = 1;
 /// The interval of progress notifications for idle watches that request them.
 const PROGRESS: Duration = Duration::from_secs(600);
 /// What a watch takes in memory beside its keys, roughly.
