@@ -19,7 +19,7 @@ use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use slab::Slab;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
@@ -28,6 +28,8 @@ use crate::store_links::{Route, StoreChannel};
 
 /// Calls that wait to be sent. Who comes next waits, too.
 const QUEUE: usize = 4096;
+/// The same in bytes. A call stays in the queue of a stalled stream even after its caller has given up.
+const QUEUE_BYTES: usize = 64 << 20;
 /// The most calls of one message, and when it is full before. One call may be larger on its own.
 const TOGETHER: usize = 256;
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -69,12 +71,14 @@ impl Waiting {
 struct Call {
     command: Cmd,
     reply: Reply,
+    _memory: OwnedSemaphorePermit,
 }
 
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct StoreStream {
     calls: mpsc::Sender<Call>,
+    quota: Arc<Semaphore>,
     /// Of a store that has failed before.
     health: Option<Arc<Health>>,
 }
@@ -85,7 +89,7 @@ impl StoreStream {
         let (calls, queue) = mpsc::channel(QUEUE);
         let health = has_failed.then(|| Arc::new(Health::unknown()));
         tokio::spawn(carry(route, queue, health.clone()));
-        Self { calls, health }
+        Self { calls, quota: Arc::new(Semaphore::new(QUEUE_BYTES)), health }
     }
 
     /// Whether the store should be asked.
@@ -124,7 +128,9 @@ impl StoreStream {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, size: command.encoded_len() };
         let closed = "the connection was closed";
-        self.calls.send(Call { command, reply }).await.map_err(|_| Unreachable::unsent(closed))?;
+        let memory = self.quota.clone().acquire_many_owned(reply.size.min(QUEUE_BYTES) as u32).await;
+        let call = Call { command, reply, _memory: memory.expect("invariant: the semaphore is never closed") };
+        self.calls.send(call).await.map_err(|_| Unreachable::unsent(closed))?;
         let lost = |_| Unreachable { is_unsent: false, ..Unreachable::unsent(closed) };
         answer.await.map_err(lost)?
     }
@@ -188,7 +194,7 @@ impl Outbox {
         };
         let count = self.next.iter().take_while(|call| fits(call)).count();
         let mut waiting = self.waiting.lock();
-        for Call { command, reply } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
+        for Call { command, reply, .. } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
             message.request_ids.push(waiting.insert(reply) as u64);
             message.requests.push(Request { cmd: Some(command) });
         }
@@ -217,6 +223,25 @@ impl Stream for Outbox {
             if !message.requests.is_empty() {
                 return Poll::Ready(Some(message));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::kvrpcpb::RawPutRequest;
+
+    use super::*;
+
+    #[test]
+    fn abandoned_calls_on_a_stalled_stream_are_bounded_in_bytes() {
+        let (calls, mut queue) = mpsc::channel(QUEUE);
+        let stream = StoreStream { calls, quota: Arc::new(Semaphore::new(QUEUE_BYTES)), health: None };
+        let put = Cmd::RawPut(RawPutRequest { value: vec![0; 6 << 20].into(), ..Default::default() });
+        let mut context = Context::from_waker(std::task::Waker::noop());
+        for _ in 0..2 {
+            assert!((0..20).all(|_| std::pin::pin!(stream.send(put.clone())).poll(&mut context).is_pending()));
+            assert_eq!(std::iter::from_fn(|| queue.try_recv().ok()).count(), 10);
         }
     }
 }
