@@ -8,10 +8,14 @@ use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
 use storage::ext::watchdog::Wait;
 use storage::kv::AnyStorage;
 use storage::txn::TxnResponse;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::answers::AnswerRoom;
 use super::txn::TxnCommands;
+
+/// The memory quota of the deletions' tasks, which outlive their requests, and the size of one without its request.
+static TASK_MEMORY: Semaphore = Semaphore::const_new(64 << 20);
+const TASK_BYTES: usize = 8 << 10;
 
 /// What a deletion's task reports to its request.
 enum Step {
@@ -46,18 +50,24 @@ impl<S: AnyStorage> TxnCommands<S> {
         room: &Arc<AnswerRoom>,
         announce: Announce,
     ) -> DeleteRangeResponse {
+        let Ok(memory) = TASK_MEMORY.try_acquire_many((TASK_BYTES + prost::Message::encoded_len(&request)) as u32)
+        else {
+            let reason = "too many range deletions are pending; retry later, or run `tinykv-ctl health`";
+            return DeleteRangeResponse::failed(storage::Error::server_is_busy(reason));
+        };
         let (commands, room) = (self.clone(), room.clone());
         let region_id = request.context.as_ref().map_or(0, |ctx| ctx.region_id);
-        let (progress, mut steps) = mpsc::unbounded_channel();
+        // Each of the two steps is sent at most once.
+        let (progress, mut steps) = mpsc::channel(2);
         let completion = progress.clone();
         let announced = announce(Box::pin(async move {
-            progress.send(Step::Announced).ok()?;
+            progress.try_send(Step::Announced).ok()?;
             let response = commands.run(request, &room).await;
             if !response.is_misplaced() {
                 return Some(response);
             }
             let may_be_pending = response.region_error().is_some_and(|error| error.stale_command.is_some());
-            let _cancelled = progress.send(Step::Done(Box::new(response)));
+            let _cancelled = progress.try_send(Step::Done(Box::new(response)));
             if may_be_pending {
                 commands.store().wait_for_range_writes().await;
             }
@@ -65,13 +75,14 @@ impl<S: AnyStorage> TxnCommands<S> {
         }));
         // A proposal outlives a cancelled or undetermined request, so its announcement must too.
         tokio::spawn(async move {
+            let _memory = memory;
             let response = announced.await.unwrap_or_else(|error| {
                 Some(DeleteRangeResponse::failed(storage::Error::server_is_busy(format!(
                     "nothing was deleted, because the scheduler has not recorded the range deletion: {error}"
                 ))))
             });
             if let Some(response) = response {
-                let _cancelled = completion.send(Step::Done(Box::new(response)));
+                let _cancelled = completion.try_send(Step::Done(Box::new(response)));
             }
         });
         let mut has_begun = false;
