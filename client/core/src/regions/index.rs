@@ -81,25 +81,27 @@ impl Index {
     }
 
     /// The same with this region in place of all that it has keys in common with.
-    pub(super) fn with(&self, region: Arc<Region>) -> Self {
+    pub(super) fn with(mut self, region: Arc<Region>) -> Self {
         let (start, end) = (&region.meta().start_key, region.end());
         let from = self.starts.up_to(start).saturating_sub(1);
         let to = if end.is_empty() { self.parts.len() } else { self.starts.before(end) };
         let to = to.max(from + 1).min(self.parts.len());
         let mut regions: Vec<Arc<Region>> = self.parts[from..to].iter().flat_map(|part| part.regions.clone()).collect();
-        let mut by_id = self.by_id.clone();
         for replaced in regions.extract_if(.., |known| touches(known, start, end)) {
-            by_id.remove(&replaced.id());
+            self.by_id.remove(&replaced.id());
         }
-        by_id.insert(region.id(), region.clone());
+        self.by_id.insert(region.id(), region.clone());
         let place = regions.partition_point(|known| known.meta().start_key < *start);
         regions.insert(place, region.clone());
         // Halves, so that the next regions find room.
         let size = if regions.len() > PART { PART / 2 } else { PART };
-        let middle = regions.chunks(size).map(Part::new);
-        let parts: Vec<Arc<Part>> =
-            self.parts[..from].iter().cloned().chain(middle).chain(self.parts[to..].iter().cloned()).collect();
-        let starts = Starts::new(parts.iter().map(|part| part.starts.first().clone()));
-        Self { starts, parts, by_id }
+        let middle: Vec<_> = regions.chunks(size).map(Part::new).collect();
+        let first = |part: &Arc<Part>| part.starts.first().clone();
+        let has_same_starts = middle.iter().map(first).eq(self.parts[from..to].iter().map(first));
+        self.parts.splice(from..to, middle);
+        if !has_same_starts {
+            self.starts = Starts::new(self.parts.iter().map(first));
+        }
+        self
     }
 }
