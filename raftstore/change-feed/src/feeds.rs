@@ -7,6 +7,7 @@
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::Arc,
 };
 
@@ -119,6 +120,11 @@ impl<H: History> Feeds<H> {
     /// Regions with subscriptions.
     pub fn regions(&self) -> impl Iterator<Item = u64> + '_ {
         self.by_region.keys().copied()
+    }
+
+    /// The region of each subscription of a stream.
+    pub fn regions_of(&self, stream: u64) -> impl Iterator<Item = u64> + '_ {
+        self.by_address.range(addresses_of(stream)).map(|(address, _)| address.region_id)
     }
 
     /// How many subscriptions there are.
@@ -241,23 +247,20 @@ impl<H: History> Feeds<H> {
 
     /// A client has enough of a region, or of all regions of a request if the region is 0. As in TiKV, each
     /// subscription ends with `region_not_found`.
-    pub fn unsubscribe(&mut self, Address { stream, request_id, region_id }: Address) {
-        let ended = self.forget_those(|its| {
-            its.stream == stream && its.request_id == request_id && (region_id == 0 || its.region_id == region_id)
-        });
-        for address in ended {
+    pub fn unsubscribe(&mut self, first: Address) {
+        let last = if first.region_id == 0 { Address { region_id: u64::MAX, ..first } } else { first };
+        for address in self.forget_those(first..=last) {
             self.tell(address, News::Ended(gone(address.region_id)));
         }
     }
 
     /// A stream is gone.
     pub fn close(&mut self, stream: u64) {
-        self.forget_those(|address| address.stream == stream);
+        self.forget_those(addresses_of(stream));
     }
 
-    fn forget_those(&mut self, which: impl Fn(&Address) -> bool) -> Vec<Address> {
-        let numbers: Vec<u64> =
-            self.by_address.iter().filter(|(address, _)| which(address)).map(|(_, number)| *number).collect();
+    fn forget_those(&mut self, addresses: RangeInclusive<Address>) -> Vec<Address> {
+        let numbers: Vec<u64> = self.by_address.range(addresses).map(|(_, number)| *number).collect();
         numbers.into_iter().filter_map(|number| self.forget(number)).collect()
     }
 
@@ -290,4 +293,8 @@ impl<H: History> Feeds<H> {
     fn tell(&mut self, to: Address, news: News) {
         self.told.push(Told { to, news });
     }
+}
+
+fn addresses_of(stream: u64) -> RangeInclusive<Address> {
+    Address { stream, request_id: 0, region_id: 0 }..=Address { stream, request_id: u64::MAX, region_id: u64::MAX }
 }

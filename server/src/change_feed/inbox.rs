@@ -12,6 +12,7 @@ use change_feed::{Address, Open, Wanted};
 use proto::cdcpb;
 use proto::metapb::RegionEpoch;
 use raftstore::event::{EventKind, EventSubscriber, RegionEvent};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::outlet::{Held, Memory, Outlet};
 
@@ -20,9 +21,9 @@ pub(super) enum Input {
     /// A client has opened a stream.
     Opened { stream: u64, outlet: Outlet },
     /// It wants to know of a region as it was at this epoch, from a timestamp on. The subscription has its place as long as there is one.
-    Subscribe { wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held },
+    Subscribe { wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held, permit: OwnedSemaphorePermit },
     /// It has enough of one.
-    Unsubscribe(Address),
+    Unsubscribe(Address, OwnedSemaphorePermit),
     /// It is gone.
     Closed { stream: u64 },
     /// Something has happened to a region. What it takes is held until the worker has looked at it.
@@ -81,7 +82,8 @@ impl EventSubscriber for Inbox {
         }
         let bytes = match &event.kind {
             EventKind::Written(changes) => {
-                changes.iter().map(|change| size_of_val(change) + change.op.size_bytes()).sum()
+                size_of::<Input>()
+                    + changes.iter().map(|change| size_of_val(change) + change.op.size_bytes()).sum::<usize>()
             }
             _ => 0,
         };

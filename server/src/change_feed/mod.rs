@@ -15,13 +15,17 @@
 //! | `worker.rs` | the thread that has the feeds |
 //! | `scan.rs` | sends what a region held when its subscription began |
 //! | `outlet.rs` | messages on their way to one client, and the memory that they take |
+//! | `backlog.rs` | orders those messages, and coalesces resolved timestamps |
+//! | `rounds.rs` | chooses the regions to resolve in each round |
 //! | `service.rs` | the RPCs |
 //!
 //! Who does not read as fast as his regions are written loses his subscriptions, and begins anew; nobody else pays for that. While nobody has a
 //! subscription, a write costs one comparison.
 
+mod backlog;
 mod inbox;
 mod outlet;
+mod rounds;
 mod scan;
 mod service;
 mod worker;

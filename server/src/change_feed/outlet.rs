@@ -1,23 +1,28 @@
 //! Messages on their way to one client, and the memory that they take.
 //!
 //! All feeds share the memory (`server.feed-memory`), by the rule of [`Shares`]: a client that does not read leaves as much for the next one as it has itself.
+//!
+//! An error must be sent even if it does not fit. The stream then accepts no requests until its client has read it, so
+//! such errors number at most one per subscription.
 
-use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::Stream;
 use prometheus::IntGauge;
-use proto::cdcpb::{ChangeDataEvent, Event, ResolvedTs};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use prost::Message;
+use proto::cdcpb::{ChangeDataEvent, Event, ResolvedTs, event};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
+use super::backlog::{Backlog, EVENT_BYTES};
 use crate::service::shares::{Client, Shares};
 use crate::stop::StopSignal;
 
-/// Events are joined into messages of about this size.
-const MESSAGE_BYTES: usize = 512 << 10;
+/// A client that leaves a message unread for this long is stalled.
+const STALL: Duration = Duration::from_secs(5);
 /// Bytes of rows that a scan sends together. A large row makes a piece larger.
 pub(super) const PIECE: usize = 256 << 10;
 /// The scanned bytes that may wait for the client, in units of [`PIECE`]. A larger piece waits there alone.
@@ -64,36 +69,80 @@ pub(super) struct Reserved {
     held: Held,
 }
 
-/// What is sent.
-enum Parcel {
-    Event { event: Box<Event>, held: Held, _scanned: Option<OwnedSemaphorePermit> },
-    Resolved(ResolvedTs),
+/// `None` once the stream is closed or evicted.
+type SharedBacklog = Arc<Mutex<Option<Backlog>>>;
+
+fn lock(backlog: &SharedBacklog) -> MutexGuard<'_, Option<Backlog>> {
+    backlog.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The sending end. Clones send to the same client.
 #[derive(Clone)]
 pub(super) struct Outlet {
-    parcels: mpsc::UnboundedSender<Parcel>,
+    backlog: SharedBacklog,
+    wake: mpsc::Sender<()>,
     memory: Arc<Memory>,
     client: Client,
     scanned: Arc<Semaphore>,
+    /// Has a receiver for each unsent error that exceeds the quota.
+    over_quota: watch::Sender<()>,
 }
 
 /// An outlet, and the stream that its client reads until `stop`.
 pub(super) fn open(memory: &Arc<Memory>, client: Client, stop: StopSignal) -> (Outlet, Outflow) {
-    let (sender, parcels) = mpsc::unbounded_channel();
+    let ((wake, woken), backlog) = (mpsc::channel(1), Arc::new(Mutex::new(Some(Backlog::default()))));
     let (memory, scanned) = (memory.clone(), Arc::new(Semaphore::new(SCANNED)));
-    let stop = Box::pin(stop.stopped());
-    (Outlet { parcels: sender, memory, client, scanned }, Outflow { parcels, next: VecDeque::new(), stop })
+    let outflow = Outflow { backlog: backlog.clone(), woken, stop: Box::pin(stop.stopped()) };
+    (Outlet { backlog, wake, memory, client, scanned, over_quota: watch::Sender::new(()) }, outflow)
 }
 
 impl Outlet {
+    fn update(&self, change: impl FnOnce(&mut Backlog)) {
+        if let Some(backlog) = &mut *lock(&self.backlog) {
+            change(backlog);
+        }
+        let _already_woken = self.wake.try_send(());
+    }
+
     /// Sends an event that takes so many bytes. False if there is no room for it.
     pub(super) fn send(&self, event: Event, bytes: usize) -> bool {
         let Some(held) = self.memory.hold(self.client, bytes) else { return false };
-        // A client that is gone is closed soon.
-        let _gone = self.parcels.send(Parcel::Event { event: Box::new(event), held, _scanned: None });
+        self.update(|backlog| backlog.push(event, bytes, held));
         true
+    }
+
+    /// Sends an event that ends or rejects a subscription, even if the quota is exhausted.
+    pub(super) fn send_error(&self, mut event: Event) {
+        // A region takes several times its encoded size.
+        let bytes = EVENT_BYTES + 4 * event.encoded_len();
+        if let Some(held) = self.memory.hold(self.client, bytes) {
+            return self.update(|backlog| backlog.push(event, bytes, held));
+        }
+        if let Some(event::Event::Error(error)) = &mut event.event
+            && let Some(mismatch) = &mut error.epoch_not_match
+        {
+            mismatch.current_regions = Vec::new();
+        }
+        self.update(|backlog| backlog.push(event, EVENT_BYTES, self.over_quota.subscribe()));
+    }
+
+    /// Waits until the client has read the errors that exceed its quota.
+    pub(super) async fn within_quota(&self) {
+        self.over_quota.closed().await;
+    }
+
+    /// The memory of the unsent events, if the client is stalled.
+    pub(super) fn stalled_bytes(&self) -> Option<usize> {
+        let backlog = lock(&self.backlog);
+        let Backlog { unread_since, bytes, .. } = backlog.as_ref()?;
+        unread_since.is_some_and(|since| since.elapsed() >= STALL).then_some(*bytes)
+    }
+
+    /// Discards the unsent messages, stops the scans, and fails the stream.
+    pub(super) fn evict(&self) {
+        *lock(&self.backlog) = None;
+        self.scanned.close();
+        let _already_woken = self.wake.try_send(());
     }
 
     /// The units and the memory that a piece is charged. Both are capped, so that any row can be sent eventually.
@@ -129,30 +178,29 @@ impl Outlet {
         units.merge(more);
         let held = if held.bytes >= bytes { Some(held) } else { self.memory.hold(self.client, bytes) };
         let Some(held) = held else { return false };
-        let _gone = self.parcels.send(Parcel::Event { event: Box::new(event), held, _scanned: Some(units) });
+        self.update(|backlog| backlog.push(event, held.bytes, (held, units)));
         true
     }
 
     /// Is the client gone?
     pub(super) fn is_closed(&self) -> bool {
-        self.parcels.is_closed()
+        self.wake.is_closed()
     }
 
     /// Returns when the client is gone.
     pub(super) async fn closed(&self) {
-        self.parcels.closed().await;
+        self.wake.closed().await;
     }
 
     pub(super) fn send_resolved(&self, resolved: ResolvedTs) {
-        let _gone = self.parcels.send(Parcel::Resolved(resolved));
+        self.update(|backlog| backlog.resolve(resolved));
     }
 }
 
 /// What a client reads.
 pub struct Outflow {
-    parcels: mpsc::UnboundedReceiver<Parcel>,
-    /// Taken, and belonging into another message than those before.
-    next: VecDeque<Parcel>,
+    backlog: SharedBacklog,
+    woken: mpsc::Receiver<()>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -160,38 +208,24 @@ impl Stream for Outflow {
     type Item = Result<ChangeDataEvent, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
-        let (mut message, mut bytes) = (ChangeDataEvent::default(), 0);
-        if this.stop.as_mut().poll(cx).is_ready() {
+        if self.stop.as_mut().poll(cx).is_ready() {
             return Poll::Ready(None);
         }
-        let is_over = loop {
-            let parcel = match this.next.pop_front() {
-                Some(parcel) => parcel,
-                None => match this.parcels.poll_recv(cx) {
-                    Poll::Ready(Some(parcel)) => parcel,
-                    Poll::Ready(None) => break true,
-                    Poll::Pending => break false,
-                },
+        loop {
+            let Some(message) = lock(&self.backlog).as_mut().map(Backlog::pop) else {
+                let reason = "the change feed was not read while server.feed-memory ran out; subscribe again";
+                return Poll::Ready(Some(Err(Status::resource_exhausted(reason))));
             };
-            match parcel {
-                Parcel::Event { event, held, .. } => {
-                    bytes += held.bytes;
-                    message.events.push(*event);
-                }
-                // Clients expect it in a message of its own.
-                Parcel::Resolved(resolved) if message.events.is_empty() => message.resolved_ts = Some(resolved),
-                resolved @ Parcel::Resolved(_) => this.next.push_front(resolved),
+            if message.is_some() || ready!(self.woken.poll_recv(cx)).is_none() {
+                return Poll::Ready(message.map(Ok));
             }
-            if bytes >= MESSAGE_BYTES || message.resolved_ts.is_some() || !this.next.is_empty() {
-                break false;
-            }
-        };
-        match message.events.is_empty() && message.resolved_ts.is_none() {
-            true if is_over => Poll::Ready(None),
-            true => Poll::Pending,
-            false => Poll::Ready(Some(Ok(message))),
         }
+    }
+}
+
+impl Drop for Outflow {
+    fn drop(&mut self) {
+        *lock(&self.backlog) = None;
     }
 }
 
@@ -213,11 +247,11 @@ mod tests {
         let (outlet, mut outflow) = open(&Memory::new(1000, &metrics.feed_bytes), None, stop);
         assert!(outlet.send(event(1), 300) && outlet.send(event(2), 200));
         assert!(!outlet.send(event(3), 300), "half of the memory is for others");
-        outlet.send_resolved(ResolvedTs { ts: 7, ..Default::default() });
-        outlet.send(event(4), 0);
+        outlet.send_resolved(ResolvedTs { regions: vec![1], ts: 7, request_id: 1 });
         assert_eq!(metrics.feed_bytes.get(), 500);
         let mut next = || outflow.next().now_or_never().flatten().expect("a message").expect("no error");
         assert_eq!(next().events.iter().map(|event| event.index).collect::<Vec<_>>(), [1, 2]);
+        outlet.send(event(4), 0);
         let resolved = next();
         assert!(resolved.events.is_empty() && resolved.resolved_ts.is_some());
         assert_eq!((next().events.len(), metrics.feed_bytes.get()), (1, 0));
@@ -254,5 +288,30 @@ mod tests {
         assert!(outlet.send_scanned(event(2), large, waiting.now_or_never().flatten().unwrap()));
         assert!(outlet.reserve(0).now_or_never().is_none(), "the next piece waits for the client");
         assert!(outlet.send(event(3), PIECE));
+    }
+
+    #[tokio::test]
+    async fn errors_are_charged_and_beyond_the_quota_hold_up_requests() {
+        let (metrics, (_trigger, stop)) = (Metrics::new(), crate::stop::pair());
+        let (outlet, mut outflow) = open(&Memory::new(20 * EVENT_BYTES, &metrics.feed_bytes), None, stop);
+        let accepted = (0..100).map_while(|_| outlet.within_quota().now_or_never());
+        assert_eq!(accepted.inspect(|()| outlet.send_error(event(0))).count(), 11);
+        assert_eq!(metrics.feed_bytes.get() as usize, 10 * EVENT_BYTES);
+        assert_eq!(outflow.next().await.unwrap().unwrap().events.len(), 11);
+        assert!(outlet.within_quota().now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn evicting_a_stalled_client_frees_its_memory_and_sends_nothing_after_the_gap() {
+        let (metrics, (_trigger, stop)) = (Metrics::new(), crate::stop::pair());
+        let (outlet, mut outflow) = open(&Memory::new(1000, &metrics.feed_bytes), None, stop);
+        assert_eq!(outlet.stalled_bytes(), None);
+        outlet.send(event(1), 300);
+        outlet.update(|backlog| *backlog.unread_since.as_mut().unwrap() -= STALL);
+        assert_eq!(outlet.stalled_bytes(), Some(300));
+        outlet.evict();
+        outlet.send(event(2), 300);
+        assert!(metrics.feed_bytes.get() == 0 && outlet.reserve(0).await.is_none());
+        assert_eq!(outflow.next().await.unwrap().unwrap_err().code(), tonic::Code::ResourceExhausted);
     }
 }

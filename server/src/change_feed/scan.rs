@@ -16,12 +16,14 @@ use storage::txn::TxnStore;
 use tokio::sync::Semaphore;
 
 use super::inbox::{Inbox, Input};
-use super::outlet::{Outlet, PIECE};
+use super::outlet::{Held, Outlet, PIECE};
 use crate::blocking::in_pool;
 
 /// One scan.
 pub(super) struct Task {
     pub(super) ticket: Ticket,
+    /// A scan that waits for its client may outlive its subscription, and still counts towards their limit.
+    pub(super) _place: Arc<Held>,
     pub(super) wanted: Wanted,
     pub(super) since: u64,
     pub(super) outlet: Outlet,

@@ -4,12 +4,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use bytes::Bytes;
 use change_feed::Request as Parsed;
 use change_feed::errors::congested;
 use proto::cdcpb::changedata_server::ChangeData;
 use proto::cdcpb::event::Event as What;
 use proto::cdcpb::{ChangeDataRequest, Event};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::{Inbox, Input};
@@ -21,7 +24,13 @@ use crate::stop::StopSignal;
 /// What a client of the second RPC may count on.
 const FEATURES: [&str; 1] = ["stream-multiplexing"];
 /// Subscriptions that all clients share. Each takes up to 3 KiB, as measured with 250,000 of them.
-const SUBSCRIPTIONS: usize = 1 << 16;
+const SUBSCRIPTIONS: usize = 1 << 18;
+/// A subscription counts once more for each this many bytes of its keys.
+const KEY_BYTES: usize = 2 << 10;
+/// The requests of a stream that may wait for the worker or for their regions. Flow control holds back the others.
+const IN_PROGRESS: usize = 512;
+/// How long a request waits for its client to read earlier errors.
+const OVER_QUOTA_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See the module.
 pub struct ChangeDataService {
@@ -47,15 +56,16 @@ impl ChangeDataService {
         inbox.put(Input::Opened { stream, outlet: outlet.clone() });
         tokio::spawn(async move {
             let mut requests = Incoming::of(request);
+            let in_progress = Arc::new(Semaphore::new(IN_PROGRESS));
             let hears_all = async {
                 while let Ok(Some((request, _taken))) = requests.next().await {
-                    match look_at(request, stream, cluster_id, || places.hold(client, 1)) {
+                    let Ok(permit) = in_progress.clone().acquire_owned().await else { return };
+                    if tokio::time::timeout(OVER_QUOTA_TIMEOUT, outlet.within_quota()).await.is_err() {
+                        return outlet.evict();
+                    }
+                    match look_at(request, stream, cluster_id, permit, |count| places.hold(client, count)) {
                         Ok(input) => input.into_iter().for_each(|input| inbox.put(input)),
-                        Err(refusal) => {
-                            if !outlet.send(*refusal, size_of::<Event>()) {
-                                return; // it goes on asking, and reads no answer
-                            }
-                        }
+                        Err(refusal) => outlet.send_error(*refusal),
                     }
                 }
             };
@@ -72,19 +82,24 @@ impl ChangeDataService {
 
 /// What a request means; `None` if nothing. A subscription needs a `place`.
 fn look_at(
-    request: ChangeDataRequest,
+    mut request: ChangeDataRequest,
     stream: u64,
     cluster_id: u64,
-    place: impl FnOnce() -> Option<Held>,
+    permit: OwnedSemaphorePermit,
+    place: impl FnOnce(usize) -> Option<Held>,
 ) -> Result<Option<Input>, Box<Event>> {
     let (region_id, request_id) = (request.region_id, request.request_id);
     let refused = |error| Err(Box::new(Event { region_id, request_id, index: 0, event: Some(What::Error(error)) }));
+    // A slice would keep the whole receive buffer in memory.
+    request.start_key = Bytes::copy_from_slice(&request.start_key);
+    request.end_key = Bytes::copy_from_slice(&request.end_key);
+    let count = 1 + (request.start_key.len() + request.end_key.len()) / KEY_BYTES;
     match Parsed::parse(request, stream, cluster_id) {
-        Ok(Parsed::Subscribe { wanted, epoch, since }) => match place() {
-            Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place })),
+        Ok(Parsed::Subscribe { wanted, epoch, since }) => match place(count) {
+            Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place, permit })),
             None => refused(congested(region_id)),
         },
-        Ok(Parsed::Unsubscribe(address)) => Ok(Some(Input::Unsubscribe(address))),
+        Ok(Parsed::Unsubscribe(address)) => Ok(Some(Input::Unsubscribe(address, permit))),
         Ok(_) => Ok(None),
         Err(error) => refused(*error),
     }
@@ -119,11 +134,22 @@ impl ChangeData for ChangeDataService {
 mod tests {
     use super::*;
 
+    fn permit() -> OwnedSemaphorePermit {
+        Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap()
+    }
+
+    #[test]
+    fn four_feeds_of_50_000_regions_fit() {
+        let places = Memory::new(SUBSCRIPTIONS, &Metrics::new().feed_subscriptions);
+        let feeds = [1, 2, 3, 4].map(|port| places.hold(Some(([127, 0, 0, 1], port).into()), 50_000));
+        assert!(feeds.iter().all(Option::is_some));
+    }
+
     #[test]
     fn an_unknown_enum_value_is_rejected_by_name() {
         for (kv_api, extra_op, name) in [(9, 0, "kv_api 9"), (0, 9, "extra_op 9")] {
             let request = ChangeDataRequest { kv_api, extra_op, ..Default::default() };
-            let refusal = look_at(request, 1, 1, || None).err().expect("it is rejected");
+            let refusal = look_at(request, 1, 1, permit(), |_| None).err().expect("it is rejected");
             assert!(format!("{refusal:?}").contains(name), "{refusal:?}");
         }
     }
@@ -133,7 +159,7 @@ mod tests {
         let places = Memory::new(10, &Metrics::new().feed_subscriptions);
         let subscribe = |region_id| {
             let request = ChangeDataRequest { region_id, ..Default::default() };
-            look_at(request, 1, 1, || places.hold(None, 1))
+            look_at(request, 1, 1, permit(), |count| places.hold(None, count))
         };
         let begun: Vec<_> = (1..=5).map(subscribe).collect();
         assert!(begun.iter().all(Result::is_ok));

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use change_feed::errors::busy;
 use change_feed::{Feeds, News, Told, Versions, Wanted, region, size_of_row};
 use proto::cdcpb::event::{Entries, Event as What};
@@ -23,17 +24,17 @@ use storage::txn::TxnStore;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
+use super::backlog::EVENT_BYTES;
 use super::inbox::{Inbox, Input};
 use super::outlet::{Held, Memory, Outlet};
+use super::rounds::Rounds;
 use super::scan;
 use super::service::ChangeDataService;
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 
-/// The shortest time between two rounds in which regions get resolved. The scheduler and all regions with subscriptions are asked in each...
+/// The time between two [`Rounds`].
 const PAUSE: Duration = Duration::from_millis(200);
-/// ...but no more than one region in so much time.
-const PAUSE_FOR_EACH: Duration = Duration::from_micros(200);
 /// Scans that run at a time. The others wait, and those whose clients have to read first; the pool is there for everybody.
 const SCANS: usize = 8;
 /// Inputs that are looked at before something is sent.
@@ -61,6 +62,7 @@ pub(crate) fn start<E: Engine, S: AnyStorage>(
     parts: Parts<E, S>,
     stop: StopSignal,
 ) -> std::io::Result<(ChangeDataService, JoinHandle<()>)> {
+    #[allow(clippy::disallowed_methods, reason = "writes are charged to the feeds' quota, and requests hold permits")]
     let (sender, inputs) = channel();
     let inbox = Arc::new(Inbox::new(sender, Memory::new(parts.memory, &parts.metrics.feed_bytes)));
     parts.router.subscribers().subscribe(inbox.clone());
@@ -69,7 +71,7 @@ pub(crate) fn start<E: Engine, S: AnyStorage>(
     let clients = Clients { outlets: BTreeMap::new(), resolved: BTreeMap::new(), metrics: parts.metrics.clone() };
     let feeds = Feeds::new(Versions(parts.kv.clone()));
     let (runtime, threads) = (Handle::current(), Arc::new(Semaphore::new(SCANS)));
-    let worker = Worker { parts, inbox, feeds, clients, runtime, threads };
+    let worker = Worker { parts, inbox, feeds, clients, rounds: Rounds::default(), runtime, threads };
     let thread = std::thread::Builder::new().name("feeds".to_owned()).spawn(move || worker.run(&inputs))?;
     Ok((service, thread))
 }
@@ -78,7 +80,7 @@ pub(crate) fn start<E: Engine, S: AnyStorage>(
 async fn keep_time<S: AnyStorage>(store: TxnStore<S>, inbox: Arc<Inbox>, stop: StopSignal) {
     let rounds = async {
         loop {
-            tokio::time::sleep(PAUSE.max(PAUSE_FOR_EACH * inbox.subscriptions() as u32)).await;
+            tokio::time::sleep(PAUSE).await;
             // Without the scheduler nothing gets resolved, and changes go on.
             if inbox.subscriptions() > 0
                 && let Ok(ts) = store.feed_timestamp().await
@@ -98,6 +100,7 @@ struct Worker<E: Engine, S> {
     inbox: Arc<Inbox>,
     feeds: Feeds<Versions<E>>,
     clients: Clients,
+    rounds: Rounds,
     runtime: Handle,
     /// Those that scans may have at a time.
     threads: Arc<Semaphore>,
@@ -126,8 +129,10 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
     fn look_at(&mut self, input: Input) {
         match input {
             Input::Opened { stream, outlet } => drop(self.clients.outlets.insert(stream, outlet)),
-            Input::Subscribe { wanted, epoch, since, place } => self.subscribe(wanted, epoch, since, place),
-            Input::Unsubscribe(address) => self.feeds.unsubscribe(address),
+            Input::Subscribe { wanted, epoch, since, place, permit } => {
+                self.subscribe(wanted, epoch, since, place, permit)
+            }
+            Input::Unsubscribe(address, _permit) => self.feeds.unsubscribe(address),
             Input::Closed { stream } => {
                 self.feeds.close(stream);
                 self.clients.outlets.remove(&stream);
@@ -143,20 +148,21 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
         }
     }
 
-    fn subscribe(&mut self, wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held) {
+    fn subscribe(&mut self, wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held, permit: impl Send + 'static) {
         let (stream, region_id) = (wanted.address.stream, wanted.address.region_id);
         // A client that is gone may have left thousands of these.
         let Some(outlet) = self.clients.outlets.get(&stream).filter(|outlet| !outlet.is_closed()).cloned() else {
             return;
         };
-        let Some(ticket) = self.feeds.subscribe(wanted.clone(), place) else { return };
+        let place = Arc::new(place);
+        let Some(ticket) = self.feeds.subscribe(wanted.clone(), place.clone()) else { return };
         if self.parts.router.is_blocked() {
             return self.feeds.redirect(region_id);
         }
         self.count();
-        let opening = self.watch_opening(region_id, ticket.number());
-        let task =
-            scan::Task { ticket, wanted, since, outlet, inbox: self.inbox.clone(), threads: self.threads.clone() };
+        let opening = self.watch_opening(region_id, ticket.number(), permit);
+        let (inbox, threads) = (self.inbox.clone(), self.threads.clone());
+        let task = scan::Task { ticket, _place: place, wanted, since, outlet, inbox, threads };
         let (runtime, store) = (self.runtime.clone(), self.parts.store.clone());
         region::open(&self.parts.router, region_id, epoch, move |opened| {
             drop(opening);
@@ -167,8 +173,8 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
         });
     }
 
-    /// Ends a subscription unless the result is dropped within the watchdog's limits.
-    fn watch_opening(&self, region_id: u64, number: u64) -> oneshot::Sender<()> {
+    /// Ends a subscription unless the result is dropped within the watchdog's limits. Holds `permit` until then.
+    fn watch_opening(&self, region_id: u64, number: u64, permit: impl Send + 'static) -> oneshot::Sender<()> {
         let ((opening, opened), inbox, store) =
             (oneshot::channel::<()>(), self.inbox.clone(), self.parts.store.clone());
         self.runtime.spawn(async move {
@@ -176,11 +182,12 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             if let Err(error) = store.watched(region_id, Wait::Scheduler, opened).await {
                 inbox.put(Input::Failed { number, error: busy(&error) });
             }
+            drop(permit);
         });
         opening
     }
 
-    /// Finds out for all regions whether everything has come that was committed up to `ts`.
+    /// Finds out for the next regions whether everything has come that was committed up to `ts`.
     fn round(&mut self, ts: u64) {
         // A blocked peer emits no event when it is replaced.
         if self.parts.router.is_blocked() {
@@ -188,14 +195,31 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
                 self.feeds.redirect(region_id);
             }
         }
-        self.feeds.confirm_empty(ts);
-        for region_id in self.feeds.regions() {
+        if self.rounds.starts_pass() {
+            self.feeds.confirm_empty(ts);
+        }
+        self.evict_stalled();
+        let reading = self.clients.outlets.iter().filter(|(_, outlet)| outlet.stalled_bytes().is_none());
+        for region_id in self.rounds.next(reading.map(|(stream, _)| self.feeds.regions_of(*stream))) {
             let (inbox, store, router) = (self.inbox.clone(), self.parts.store.clone(), self.parts.router.clone());
             self.runtime.spawn(async move {
                 if store.watched(region_id, Wait::Keys, store.wait_for_commits(region_id, ts)).await.is_ok() {
                     region::confirm(&router, region_id, move || inbox.put(Input::Confirmed { region_id, ts }));
                 }
             });
+        }
+    }
+
+    /// Evicts the largest stalled stream if memory is scarce. Each may hold half of what the others have left, so a few
+    /// of them would starve the clients that read.
+    fn evict_stalled(&mut self) {
+        let stalled = self.clients.outlets.iter().filter_map(|(id, outlet)| Some((outlet.stalled_bytes()?, *id)));
+        if self.parts.metrics.feed_bytes.get() as usize > self.parts.memory / 4 * 3
+            && let Some((1.., stream)) = stalled.max()
+        {
+            self.clients.outlets[&stream].evict();
+            self.parts.metrics.feeds_congested.inc_by(self.feeds.regions_of(stream).count() as u64);
+            self.look_at(Input::Closed { stream });
         }
     }
 
@@ -229,9 +253,12 @@ impl Clients {
         let event =
             |index, event| Event { region_id: to.region_id, request_id: to.request_id, index, event: Some(event) };
         match news {
-            News::Rows { index, rows } => {
-                let (bytes, count) = (rows.iter().map(size_of_row).sum(), rows.len());
-                self.metrics.feed_rows.inc_by(count as u64);
+            News::Rows { index, mut rows } => {
+                // A slice would keep its whole log entry in memory, uncharged.
+                rows.iter_mut().for_each(|row| row.value = Bytes::copy_from_slice(&row.value));
+                rows.shrink_to_fit();
+                let bytes = EVENT_BYTES + rows.iter().map(size_of_row).sum::<usize>();
+                self.metrics.feed_rows.inc_by(rows.len() as u64);
                 return outlet.send(event(index, What::Entries(Entries { entries: rows })), bytes);
             }
             News::Resolved(ts) => {
@@ -244,7 +271,7 @@ impl Clients {
                 if error.congested.is_some() {
                     self.metrics.feeds_congested.inc();
                 }
-                outlet.send(event(0, What::Error(error)), 0);
+                outlet.send_error(event(0, What::Error(error)));
             }
         }
         true
@@ -261,7 +288,6 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use change_feed::Address;
     use proto::metapb::Region;
     use proto::raft_serverpb::{RaftMessage, StoreIdent};
@@ -322,13 +348,14 @@ mod tests {
             feeds: Feeds::new(Versions(kv.clone())),
             clients: Clients { outlets: [(1, outlet)].into(), resolved: BTreeMap::new(), metrics: metrics.clone() },
             parts: Parts { cluster_id: 1, kv, router: router.clone(), store, memory: 1 << 20, metrics },
+            rounds: Rounds::default(),
             runtime: Handle::current(),
             threads: Arc::new(Semaphore::new(SCANS)),
         };
         let address = Address { stream: 1, request_id: 1, region_id: region.id };
         let wanted = || Wanted { address, start: Bytes::new(), end: Bytes::new(), old_values: false };
 
-        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap());
+        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap(), ());
         for _ in 0..300 {
             router.tick();
             tokio::task::yield_now().await;
@@ -337,7 +364,7 @@ mod tests {
         assert!(end_of(&mut worker.feeds).server_is_busy.is_some());
 
         // By now the store counts as blocked, for new subscriptions and for existing ones.
-        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap());
+        worker.subscribe(wanted(), region.region_epoch.unwrap(), 0, memory.hold(None, 0).unwrap(), ());
         assert!(end_of(&mut worker.feeds).not_leader.is_some());
         assert!(worker.feeds.subscribe(wanted(), ()).is_some());
         worker.round(1);
