@@ -1,7 +1,7 @@
 //! Drives a [`Feed`] over gRPC, with one stream to each store that all its regions share.
 //!
-//! A reader that stalls stops the streams, and the stores end its subscriptions. They resume with the reader, and
-//! nothing is missed, because the feed holds a service safe point ([`FeedHold`]).
+//! A reader that falls [`READ_AHEAD`] behind stops the streams, and the stores may end its subscriptions. They resume
+//! with the reader, and nothing is missed, because the feed holds a service safe point ([`FeedHold`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -17,8 +17,8 @@ use proto::cdcpb::changedata_client::ChangeDataClient;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, event};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::MissedTickBehavior;
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
@@ -26,9 +26,16 @@ use crate::cluster::Client;
 use crate::feed_hold::FeedHold;
 use crate::stores::Stores;
 
-/// Batches of changes that wait for whoever takes them, and messages that wait to be looked at.
-const BATCHES: usize = 4;
-const MESSAGES: usize = 64;
+/// The memory for changes that are not yet resolved. A larger backlog takes several passes.
+const BUFFER_BYTES: usize = 128 << 20;
+/// The bytes of changes that are received while a batch waits for the reader.
+const READ_AHEAD: usize = 1 << 20;
+/// Received messages that wait for the driver.
+const MESSAGES: usize = 16;
+/// Requests that wait to be sent to one store.
+const REQUESTS: usize = 1024;
+/// The delay of a new stream while more than [`REQUESTS`] parts wait. It paces the retries if the store is down.
+const CONNECT_DELAY: Duration = Duration::from_millis(200);
 /// A transaction that is open for so long may have lost its client.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for one update of the service safe point.
@@ -126,7 +133,7 @@ impl Client {
         since: u64,
         old_values: bool,
     ) -> ChangeFeed {
-        let ((to, batches), (processed, progress)) = (mpsc::channel(BATCHES), watch::channel(since));
+        let ((to, batches), (processed, progress)) = (mpsc::channel(1), watch::channel(since));
         let feed = Feed::in_keyspace(self.keyspace_id(), self.scheduler().cluster_id(), range, since, old_values);
         let driver = feed.map(|feed| Driver::new(self.sender().clone(), feed));
         let timeout = HOLD_PATIENCE + self.scheduler().connection.path().slack();
@@ -166,23 +173,24 @@ struct Driver {
     sender: Sender<Stores>,
     feed: Feed,
     /// What to ask each store for.
-    streams: BTreeMap<u64, mpsc::UnboundedSender<ChangeDataRequest>>,
+    streams: BTreeMap<u64, mpsc::Sender<ChangeDataRequest>>,
     to_self: mpsc::Sender<Arrival>,
     arrivals: mpsc::Receiver<Arrival>,
-    /// Parts of the range whose region is looked for.
+    /// At most one task, which locates a part. A lookup also caches the next regions, so parallel ones would repeat it.
     placing: JoinSet<(Bytes, Result<Option<Arc<Region>>>)>,
-    are_placed: BTreeSet<Bytes>,
-    /// Parts that have to wait first.
-    pauses: BTreeMap<Bytes, Duration>,
+    /// The other parts without a subscription, by the time of their next attempt.
+    due: BTreeSet<(Instant, Bytes)>,
     /// At most one task, which resolves abandoned locks.
     resolving: JoinSet<()>,
 }
 
 impl Driver {
-    fn new(sender: Sender<Stores>, feed: Feed) -> Self {
+    fn new(sender: Sender<Stores>, mut feed: Feed) -> Self {
+        feed.set_buffer_limit(BUFFER_BYTES);
+        let due = feed.waiting().map(|start| (Instant::now(), start.clone())).collect();
         let (to_self, arrivals) = mpsc::channel(MESSAGES);
-        let (streams, placing, are_placed, pauses, resolving) = Default::default();
-        Self { sender, feed, streams, to_self, arrivals, placing, are_placed, pauses, resolving }
+        let (streams, placing, resolving) = Default::default();
+        Self { sender, feed, streams, to_self, arrivals, placing, due, resolving }
     }
 
     /// Until nobody takes the changes any more.
@@ -190,68 +198,86 @@ impl Driver {
         let mut rounds = tokio::time::interval(PATIENCE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            self.place();
-            if let Some(changes) = self.feed.next_changes()
-                && to.send(Ok(changes)).await.is_err()
-            {
-                return Ok(());
+            let is_unread = to.capacity() == 0;
+            if !is_unread && let Some(changes) = self.feed.next_changes() {
+                let _dropped = to.try_send(Ok(changes));
+                continue;
             }
+            if self.feed.rewind() {
+                self = Self::new(self.sender, self.feed);
+            }
+            let receives = !is_unread || self.feed.buffered_bytes() < READ_AHEAD;
+            let full_stream = self.streams.values().find(|stream| stream.capacity() == 0).cloned();
+            let next_attempt = if full_stream.is_none() { self.place() } else { None };
             tokio::select! {
-                Some(Ok((start, region))) = self.placing.join_next() => self.subscribe(&start, region?),
-                Some(arrival) = self.arrivals.recv() => self.take(arrival)?,
+                Some(Ok((start, region))) = self.placing.join_next() => self.subscribe(start, region?),
+                Some(arrival) = self.arrivals.recv(), if receives => self.take(arrival)?,
                 Some(_) = self.resolving.join_next() => {}
-                _ = rounds.tick() => self.ask_time(),
+                _ = rounds.tick(), if receives => self.ask_time(),
+                Some(_) = async { full_stream?.reserve_owned().await.ok() } => {}
+                () = tokio::time::sleep_until(next_attempt.unwrap_or_else(Instant::now)), if next_attempt.is_some() => {}
+                Ok(_) = to.reserve(), if is_unread => {}
                 () = to.closed() => return Ok(()),
             }
         }
     }
 
-    /// Looks for the regions of all parts that wait.
-    fn place(&mut self) {
-        let waiting: Vec<Bytes> =
-            self.feed.waiting().filter(|start| !self.are_placed.contains(*start)).cloned().collect();
-        for start in waiting {
-            let (sender, pause) = (self.sender.clone(), self.pauses.remove(&start));
-            self.are_placed.insert(start.clone());
-            self.placing.spawn(async move {
-                if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
-                    tokio::time::sleep(pause).await;
-                }
-                let region = sender.locate_part(&start).await;
-                (start, region)
-            });
+    /// Starts the next lookup unless one is running. If it is not yet due, returns its time instead.
+    fn place(&mut self) -> Option<Instant> {
+        let (time, _) = self.due.first().filter(|_| self.placing.is_empty())?;
+        if *time > Instant::now() {
+            return Some(*time);
         }
+        let (sender, (_, start)) = (self.sender.clone(), self.due.pop_first()?);
+        self.placing.spawn(async move {
+            let region = sender.locate_part(&start).await;
+            (start, region)
+        });
+        None
     }
 
-    fn subscribe(&mut self, start: &Bytes, region: Option<Arc<Region>>) {
-        self.are_placed.remove(start);
-        let Some(region) = region else { return };
-        let (store, request) = match self.sender.subscribe_part(&mut self.feed, start, region) {
+    fn schedule(&mut self, start: Bytes, pause: Duration) {
+        self.due.insert((Instant::now() + pause, start));
+    }
+
+    fn subscribe(&mut self, start: Bytes, region: Option<Arc<Region>>) {
+        let Some(region) = region else { return self.schedule(start, Duration::ZERO) };
+        let waiting = self.feed.waiting().len();
+        let (store, request) = match self.sender.subscribe_part(&mut self.feed, &start, region) {
             Ok(subscription) => subscription,
-            Err(pause) => {
-                self.pauses.insert(start.clone(), pause);
-                return;
-            }
+            Err(pause) => return self.schedule(start, pause),
         };
+        if self.feed.waiting().len() == waiting {
+            // The keys after the region have become a new part.
+            self.schedule(request.end_key.clone(), Duration::ZERO);
+        }
         let stream = self.streams.entry(store).or_insert_with(|| {
-            let (requests, queue) = mpsc::unbounded_channel();
-            tokio::spawn(carry(self.sender.cluster().clone(), store, queue, self.to_self.clone()));
+            let (requests, queue) = mpsc::channel(REQUESTS);
+            let stream = carry(self.sender.cluster().clone(), store, queue, self.to_self.clone());
+            tokio::spawn(async move {
+                if waiting > REQUESTS {
+                    tokio::time::sleep(CONNECT_DELAY).await;
+                }
+                stream.await;
+            });
             requests
         });
-        // If the stream is gone, word of it is on its way, and ends this subscription as well.
-        let _gone = stream.send(request);
+        // No lookup starts while a stream is full. If it is closed, `Arrival::Closed` ends this subscription too.
+        let _closed = stream.try_send(request);
     }
 
     fn take(&mut self, arrival: Arrival) -> Result<()> {
         match arrival {
             Arrival::Message(message) => {
                 for lost in self.feed.take(message) {
-                    self.pauses.insert(lost.start.clone(), self.sender.subscription_ended(lost)?);
+                    self.schedule(lost.start.clone(), self.sender.subscription_ended(lost)?);
                 }
             }
             Arrival::Closed { store, cause } => {
                 self.streams.remove(&store);
-                self.pauses.extend(self.sender.stream_failed(&mut self.feed, store, &cause)?);
+                for (start, pause) in self.sender.stream_failed(&mut self.feed, store, &cause)? {
+                    self.schedule(start, pause);
+                }
             }
             Arrival::Time(now) => self.resolve_old_locks(now),
         }
@@ -280,7 +306,7 @@ impl Driver {
 async fn carry(
     cluster: Arc<Stores>,
     store: u64,
-    requests: mpsc::UnboundedReceiver<ChangeDataRequest>,
+    requests: mpsc::Receiver<ChangeDataRequest>,
     to: mpsc::Sender<Arrival>,
 ) {
     let ended = receive(&cluster, store, requests, &to).await;
@@ -296,12 +322,12 @@ fn stream_error(status: Status) -> Unreachable {
 async fn receive(
     cluster: &Stores,
     store: u64,
-    requests: mpsc::UnboundedReceiver<ChangeDataRequest>,
+    requests: mpsc::Receiver<ChangeDataRequest>,
     to: &mpsc::Sender<Arrival>,
 ) -> Result<(), Unreachable> {
     let channel = cluster.connect(store).await?;
     let mut client = ChangeDataClient::new(channel).max_decoding_message_size(usize::MAX);
-    let mut request = Request::new(UnboundedReceiverStream::new(requests));
+    let mut request = Request::new(ReceiverStream::new(requests));
     request.metadata_mut().insert("features", MetadataValue::from_static("stream-multiplexing"));
     let mut messages = client.event_feed_v2(request).await.map_err(stream_error)?.into_inner();
     while let Some(message) = messages.message().await.map_err(stream_error)? {

@@ -19,6 +19,8 @@ use crate::time::{Moment, written};
 
 /// A named feed prints a resolved timestamp at least this often.
 const CHECKPOINT_MS: u64 = 10_000;
+/// A large batch is printed in pieces of this size.
+const OUTPUT_BYTES: usize = 1 << 20;
 
 #[derive(Args, Debug)]
 pub struct Watch {
@@ -108,6 +110,9 @@ impl Watch {
             let resolved_ts = until.map_or(resolved_ts, |until| resolved_ts.min(until));
             let mut text = Vec::new();
             for change in changes.into_iter().take_while(|change| change.commit_ts <= resolved_ts) {
+                if text.len() >= OUTPUT_BYTES {
+                    show(&std::mem::take(&mut text))?;
+                }
                 self.write(&mut text, change);
             }
             let is_over = until.is_some_and(|until| resolved_ts >= until);

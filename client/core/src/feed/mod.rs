@@ -15,9 +15,11 @@
 //! - A part has received all its changes up to its resolved timestamp. A new subscription may repeat later ones, which
 //!   are deduplicated by commit timestamp and key.
 //! - A change is delivered only once every part is resolved to its timestamp, so no earlier change can follow.
+//! - Handling a message visits only the parts that it names.
 //!
 //! [`Feed`] does no I/O. Its driver, the crate `client` or a test, owns it and carries its messages.
 
+mod buffer;
 #[cfg(not(without_compat))]
 mod compat;
 mod matcher;
@@ -25,7 +27,7 @@ mod recovery;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
@@ -35,6 +37,7 @@ use proto::cdcpb::{self, ChangeDataEvent, ChangeDataRequest, Header, event};
 use proto::errorpb;
 use proto::kvrpcpb::ExtraOp;
 
+use self::buffer::Buffer;
 use self::matcher::{Matcher, Unmatched};
 use crate::layout::Layout;
 use crate::regions::Region;
@@ -105,11 +108,15 @@ pub struct Feed {
     old_values: bool,
     /// By their first keys.
     parts: BTreeMap<Bytes, Part>,
+    /// The parts without a subscription.
+    waiting: BTreeSet<Bytes>,
+    /// All parts, by resolved timestamp.
+    by_resolved: BTreeSet<(u64, Bytes)>,
     /// The part of each subscription. Ids are never reused, so a late message cannot match a newer subscription.
     requests: BTreeMap<u64, Bytes>,
     last_request: u64,
     /// The changes that not every part is resolved to yet.
-    changes: BTreeMap<(u64, Bytes), Change>,
+    buffer: Buffer,
     resolved: u64,
     /// The feed delivers the commits after this timestamp.
     since: u64,
@@ -118,9 +125,29 @@ pub struct Feed {
 impl Feed {
     /// Creates a feed of the commits after `since` between the boundaries `[start, end)`. An empty `end` is unbounded.
     pub fn new(cluster_id: u64, (start, end): (Bytes, Bytes), since: u64, old_values: bool) -> Self {
-        let parts = BTreeMap::from([(start, Part { end, resolved: since, subscription: None })]);
-        let ((requests, changes), layout) = (Default::default(), Layout::transactional(None));
-        Self { cluster_id, layout, old_values, parts, requests, last_request: 0, changes, resolved: since, since }
+        let (parts, waiting, by_resolved, requests, buffer) = Default::default();
+        let (layout, resolved) = (Layout::transactional(None), since);
+        let mut feed = Self {
+            cluster_id,
+            layout,
+            old_values,
+            parts,
+            waiting,
+            by_resolved,
+            requests,
+            last_request: 0,
+            buffer,
+            resolved,
+            since,
+        };
+        feed.add_part(start, Part { end, resolved, subscription: None });
+        feed
+    }
+
+    fn add_part(&mut self, start: Bytes, part: Part) {
+        self.waiting.insert(start.clone());
+        self.by_resolved.insert((part.resolved, start.clone()));
+        self.parts.insert(start, part);
     }
 
     /// Like [`new`](Self::new), for a range of user keys. Returns `None` if the range is empty.
@@ -142,8 +169,30 @@ impl Feed {
     }
 
     /// The first keys of the parts that have no subscription.
-    pub fn waiting(&self) -> impl Iterator<Item = &Bytes> {
-        self.parts.iter().filter(|(_, part)| part.subscription.is_none()).map(|(start, _)| start)
+    pub fn waiting(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.waiting.iter()
+    }
+
+    /// The memory of the changes that are not yet delivered.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.bytes
+    }
+
+    /// Limits that memory, except for a single larger transaction, by discarding the newest changes. The driver must
+    /// then call [`rewind`](Self::rewind) after each batch.
+    pub fn set_buffer_limit(&mut self, bytes: usize) {
+        self.buffer.limit = bytes;
+    }
+
+    /// If the next changes were discarded, ends all subscriptions and returns true. The driver must then close its
+    /// streams, and subscribe the waiting parts.
+    pub fn rewind(&mut self) -> bool {
+        let Some(resolved) = self.buffer.horizon.take_if(|horizon| *horizon == self.resolved) else { return false };
+        (self.requests, self.by_resolved) = Default::default();
+        for (start, Part { end, .. }) in std::mem::take(&mut self.parts) {
+            self.add_part(start, Part { end, resolved, subscription: None });
+        }
+        true
     }
 
     /// Subscribes the part that begins at `start` to `region`, which contains that key. Returns a store id and the
@@ -157,6 +206,7 @@ impl Feed {
         }
         let part = self.parts.get_mut(start).filter(|part| part.subscription.is_none())?;
         let (store, since) = (region.leader()?.store_id, part.resolved);
+        self.waiting.remove(start);
         self.last_request += 1;
         let request_id = self.last_request;
         let own_end = first_end(&part.end, region.end());
@@ -177,7 +227,7 @@ impl Feed {
         part.subscription = Some(Subscription { request_id, region, store, matcher: Matcher::default() });
         self.requests.insert(request_id, start.clone());
         if rest.end != own_end {
-            self.parts.insert(own_end, rest);
+            self.add_part(own_end, rest);
         }
         Some((store, request))
     }
@@ -203,9 +253,12 @@ impl Feed {
             }
         }
         if let Some(resolved) = message.resolved_ts
-            && let Some(part) = self.requests.get(&resolved.request_id).and_then(|start| self.parts.get_mut(start))
+            && let Some(start) = self.requests.get(&resolved.request_id)
+            && let Some(part) = self.parts.get_mut(start)
         {
+            self.by_resolved.remove(&(part.resolved, start.clone()));
             part.resolved = part.resolved.max(resolved.ts);
+            self.by_resolved.insert((part.resolved, start.clone()));
         }
         lost
     }
@@ -233,7 +286,7 @@ impl Feed {
                 change.commit_ts,
                 self.resolved
             );
-            self.changes.insert((change.commit_ts, change.key.clone()), change);
+            self.buffer.insert(change);
         }
         Ok(())
     }
@@ -242,6 +295,7 @@ impl Feed {
         let start = self.requests.remove(&request_id)?;
         let subscription = self.parts.get_mut(&start).and_then(|part| part.subscription.take());
         let Subscription { region, store, .. } = subscription.expect("invariant: a request has a subscription");
+        self.waiting.insert(start.clone());
         Some(Lost { start, region, store, error, is_final })
     }
 
@@ -254,14 +308,12 @@ impl Feed {
 
     /// Removes and returns the next batch; `None` if the resolved timestamp has not advanced since the last one.
     pub fn next_changes(&mut self) -> Option<Changes> {
-        let resolved_ts = self.parts.values().map(|part| part.resolved).min()?;
+        let resolved_ts = self.by_resolved.first()?.0.min(self.buffer.horizon.unwrap_or(u64::MAX));
         if resolved_ts <= self.resolved {
             return None;
         }
         self.resolved = resolved_ts;
-        let rest = self.changes.split_off(&(resolved_ts + 1, Bytes::new()));
-        let changes = std::mem::replace(&mut self.changes, rest).into_values().collect();
-        Some(Changes { changes, resolved_ts })
+        Some(Changes { changes: self.buffer.take_until(resolved_ts), resolved_ts })
     }
 
     /// The locked keys of all transactions that began before `ts`, by start timestamp.

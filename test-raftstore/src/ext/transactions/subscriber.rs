@@ -155,6 +155,11 @@ impl Connection {
     /// Subscribes to the parts that wait, and fetches from every store once. An error ends the feed.
     /// New streams get the ids after `last_stream`.
     pub(crate) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
+        if self.feed.rewind() {
+            self.streams.clear();
+            // Simulated scans are too slow for many passes.
+            self.feed.set_buffer_limit(usize::MAX);
+        }
         for start in self.feed.waiting().cloned().collect::<Vec<_>>() {
             let Some(region) = sender.locate_part(&start).await? else { continue };
             let Ok((store, request)) = sender.subscribe_part(&mut self.feed, &start, region) else { continue };

@@ -39,6 +39,10 @@ pub(super) async fn watch(
     let range = (bound(span(keys).start()), bound(span(keys).end()));
     let feed = Feed::in_keyspace(scope, 0, &range, *checkpoint, false).expect("invariant: the range has keys");
     let (mut connection, mut last_stream) = (Connection::new(feed), client.world().random() / 2);
+    if polls % 3 == 1 {
+        // Two changes fit, so the feed has to rewind.
+        connection.feed.set_buffer_limit(600);
+    }
     client.report(&format!("follows a feed from {checkpoint} to {until}"));
     for poll in 0.. {
         if poll >= polls && *checkpoint >= until {
