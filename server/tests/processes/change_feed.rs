@@ -241,6 +241,53 @@ async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {
     assert!(replica.data.len() >= 10);
 }
 
+fn single_store() -> Options {
+    Options::default().stores(1).scheduler_args(vec!["--max-replicas".to_owned(), "1".to_owned()])
+}
+
+/// There are more regions than a stream's request queue, or a round of resolved timestamps, can hold.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_of_many_regions_survives_mass_splits_and_a_restart() {
+    let mut cluster = Cluster::start_with(single_store()).await;
+    let client = crate::own_client::connect_with_defaults(&cluster).await;
+    let mut replica = Replica::new(&client).await;
+    for keys in [0..600, 600..1200] {
+        replica.catch_up().await;
+        let request = proto::kvrpcpb::SplitRegionRequest { split_keys: keys.map(key).collect(), ..Default::default() };
+        client.split_region(Key::new(&request.split_keys[0]).encoded(), &request).await.expect("split");
+    }
+    replica.catch_up().await;
+    cluster.kill_store(0);
+    cluster.start_store(0);
+    replica.catch_up().await;
+    client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put(key(700), "v"))).await.expect("commit");
+    replica.catch_up().await;
+    assert_eq!(replica.data.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_consumers_that_repeat_requests_do_not_starve_others() {
+    let config = "[server]\nfeed-memory = \"1MiB\"\n[raftstore]\nmax-entry-size = \"256KiB\"\n";
+    let cluster = Cluster::start_with(single_store().store_config(config)).await;
+    let (located, mut unread) = (cluster.locate(b"").await, Vec::new());
+    let (region_id, region_epoch) = (located.region.id, located.region.region_epoch);
+    for _ in 0..6 {
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", located.address)).expect("a URL");
+        let channel = proto::client::connect(endpoint.initial_stream_window_size(1024)).await.expect("connect");
+        let request = ChangeDataRequest { region_id, region_epoch, ..Default::default() };
+        let requests = futures_util::stream::repeat(request);
+        unread.push(ChangeDataClient::new(channel).event_feed(requests).await.expect("a stream"));
+    }
+    for (what, is_scarce) in [("unread errors to be charged", true), ("stalled streams to be evicted", false)] {
+        wait_until(what, TIMEOUT, || async {
+            let bytes = cluster.counter(0, "tinykv_feed_bytes").await;
+            if (bytes > 768 << 10) == is_scarce { Ok(()) } else { Err(format!("{bytes} bytes")) }
+        })
+        .await;
+    }
+    Replica::new(&cluster.client().await).await.catch_up().await;
+}
+
 /// What a store answers to a subscription, up to its end or the word that it is complete.
 async fn subscribe(address: &str, request: ChangeDataRequest) -> (Vec<(LogType, Bytes)>, Option<Error>) {
     let mut client = ChangeDataClient::connect(format!("http://{address}")).await.expect("connect");
