@@ -112,13 +112,12 @@ fn peers_take_turns_at_a_full_apply_queue() {
         replicate(peer);
         settle(peer);
     }
-    let fill = |peer: &mut Peer, count| {
-        assert!((0..count).all(|_| replicate(peer)));
-        commit(peer);
+    // Two regions fill the queue with 50 entries each.
+    for peer in &mut peers[..2] {
+        assert!((0..49).all(|_| replicate(peer)));
+        peer.step(Message { commit: 55, ..message(MessageType::MsgHeartbeat, 12, 11, 7) });
         settle(peer);
-    };
-    fill(&mut peers[0], 49);
-    fill(&mut peers[1], 49);
+    }
     let [_, _, mut destroyed, mut first, mut second, mut third] = peers;
     assert_eq!([&mut destroyed, &mut first, &mut second, &mut third].map(commit), [0; 4]);
 
