@@ -48,6 +48,12 @@ impl Features {
         self.0.exact_splits.load(Ordering::Relaxed)
     }
 
+    /// Whether every member of the cluster is known to support this format.
+    #[cfg(not(core_only))]
+    pub(crate) fn has_format(&self, needed: u32) -> bool {
+        self.0.format.load(Ordering::Relaxed) >= needed
+    }
+
     /// [`require_format`](Self::require_format) for a feature of the newest format.
     ///
     /// # Errors

@@ -4,6 +4,12 @@
 
 #[path = "support/low_space.rs"]
 mod low_space;
+#[cfg(not(core_only))]
+#[path = "support/read_costs.rs"]
+mod read_costs;
+#[cfg(not(core_only))]
+#[path = "support/read_matrix.rs"]
+mod read_matrix;
 #[path = "support/reclaim.rs"]
 mod reclaim;
 #[path = "support/versions.rs"]

@@ -28,13 +28,10 @@ use super::region_error::Failure;
 use super::ttl_guard::{TtlGuard, admit_ttls, reject_if};
 use super::txn::TxnCommands;
 use super::undetermined::is_undetermined;
-use super::walks::{LONGEST_WALK, Walks, deadline_exceeded};
+use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, pages, panics};
 use crate::metrics::{Command, Metrics};
 use crate::stopwatch::Stopwatch;
-
-/// Batch gets up to this many keys are answered on the calling thread.
-const INLINE_KEYS: usize = 32;
 
 /// The raw commands of one store. Clones are cheap and share everything.
 #[derive(Clone)]
@@ -112,7 +109,7 @@ impl<S: AnyStorage> RawCommands<S> {
     pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
         let RawBatchGetRequest { context, keys, cf } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
-        let result = if keys.len() <= INLINE_KEYS && self.clock.is_known() {
+        let result = if keys.len() <= INLINE_GETS && self.clock.is_known() {
             let store = self.store.with_quota(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
             self.run(Command::RawBatchGet, context, command).await

@@ -78,14 +78,14 @@ mod tests {
         let ranges = vec![KeyRange::default()];
         let scans = RawBatchScanRequest { context: context(), ranges, each_limit: 11, ..Default::default() };
         raw.batch_scan(scans, &room()).await;
-        for keys in [keys(12), keys(40)] {
+        for keys in [keys(12), keys(200)] {
             raw.batch_get(RawBatchGetRequest { context: context(), keys, ..Default::default() }, &room()).await;
         }
         txn.run(ScanRequest { context: context(), limit: 13, version: 9, ..Default::default() }, &room()).await;
         let get = BatchGetRequest { context: context(), keys: keys(14), version: 9, ..Default::default() };
         txn.run(get, &room()).await;
         txn.run(ScanLockRequest { context: context(), max_version: 9, ..Default::default() }, &room()).await;
-        assert_eq!(reports.try_iter().collect::<Vec<_>>(), [10, 11, 12, 40, 13, 14].map(|keys| (7, keys)));
+        assert_eq!(reports.try_iter().collect::<Vec<_>>(), [10, 11, 12, 50, 13, 14].map(|keys| (7, keys)));
 
         let executors = vec![tipb::Executor { tbl_scan: Some(Default::default()), ..Default::default() }];
         let data = tipb::DagRequest { executors, ..Default::default() }.encode_to_vec().into();

@@ -27,7 +27,7 @@ use storage::txn::{TxnResponse, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited};
 use super::read_load::LoadSink;
-use super::walks::{LONGEST_WALK, Walks, deadline_exceeded};
+use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, panics};
 use crate::clock::SystemClock;
 #[cfg(not(without_compat))]
@@ -174,6 +174,11 @@ impl<S: AnyStorage> TxnCommands<S> {
                 Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
                 Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
                     Some(answer) => answer,
+                    None if is_small_batch_get(&request) => {
+                        let response = self.run_here(ctx, request, room).await;
+                        room.keys.report(self.load_sink.as_ref(), region_id);
+                        response
+                    }
                     None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
                     None if request.describe().keys.len() > INLINE_KEYS => {
                         Box::pin(self.run_aside(ctx, request, room.clone())).await
@@ -263,6 +268,10 @@ impl<S: AnyStorage> TxnCommands<S> {
     }
 }
 
+fn is_small_batch_get<C: Rpc>(request: &C) -> bool {
+    matches!(C::NAME, metrics::Command::KvBatchGet) && (1..=INLINE_GETS).contains(&request.describe().keys.len())
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::{Mutex, mpsc};
@@ -346,6 +355,17 @@ mod tests {
         assert!(!hot.is_finished());
         go_on.send(()).unwrap();
         assert_eq!(hot.await.unwrap(), GetResponse { not_found: true, ..Default::default() });
+    }
+
+    #[tokio::test]
+    async fn only_a_large_batch_get_waits_for_the_pool() {
+        let (commands, _go_on, memory) = slow(MemEngine::new());
+        let _all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
+        for (keys, waits) in [(100, false), (INLINE_GETS + 1, true)] {
+            let request = BatchGetRequest { keys: vec!["k".into(); keys], version: 9, ..Default::default() };
+            let room = memory.room(None);
+            assert_eq!(futures_util::poll!(commands.run(request, &room)).is_pending(), waits, "{keys} keys");
+        }
     }
 
     #[tokio::test]

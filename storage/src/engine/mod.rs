@@ -46,9 +46,22 @@ pub trait Reader {
         self.cursor(cf, lower, upper)
     }
 
+    /// Like [`cursor`](Self::cursor), but a move may give up after it has skipped `max_skipped` (at least 1) deleted or
+    /// overwritten entries. The status is then [`Error::ManyRecords`](crate::Error::ManyRecords), until the next seek.
+    fn limited_cursor(
+        &self,
+        cf: Cf,
+        lower: Option<&[u8]>,
+        upper: Option<&[u8]>,
+        max_skipped: u64,
+    ) -> Result<Self::Cursor<'_>> {
+        let _ = max_skipped;
+        self.cursor(cf, lower, upper)
+    }
+
     /// Opens a cursor at the first record of [`Cf::Write`] in `[lower, upper)`, a range of the versions of one key.
-    /// `lower` must end with a timestamp, and the cursor may only move by [`next`](Cursor::next). In return the engine
-    /// can skip the files that lack the key.
+    /// `lower` must end with a timestamp, and the cursor may only move forward, by [`next`](Cursor::next) or by a
+    /// [`seek`](Cursor::seek) to a timestamp of that key. In return the engine can skip the files that lack the key.
     fn versions_cursor(&self, lower: &[u8], upper: &[u8]) -> Result<Self::Cursor<'_>> {
         let mut cursor = self.cursor(Cf::Write, Some(lower), Some(upper))?;
         cursor.seek_to_first();

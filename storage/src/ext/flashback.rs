@@ -62,7 +62,8 @@ impl RegionCommand for FlashbackToVersionRequest {
                     store.watched(ctx.region_id, Wait::Keys, store.latches.take_range(bounds.clone())).await?;
                 let region = storage.reader(ctx, ReadFrom::Leader).await?;
                 store.safe_point().check(ctx, Some(self.version))?;
-                let batch = step(&region, &from, &self)?;
+                let mut batch = step(&region, &from, &self)?;
+                batch.changes = super::last_change::link(&store.ext.features, &region.reader, batch.changes)?;
                 // The region stays closed until the flashback ends, so a nearly full disk must not stop it.
                 let ctx = Context { term: region.term, ..crate::space::classified(ctx, false) };
                 drop(region);

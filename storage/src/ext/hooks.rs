@@ -2,7 +2,7 @@
 //!
 //! | caller | hook, in order | extensions |
 //! |---|---|---|
-//! | `TxnStore::new` | `on_start` | `async_commit`, `gc`, `in_memory_locks` |
+//! | `TxnStore::new` | `on_start` | `async_commit`, `gc`, `in_memory_locks`, `last_change` |
 //! | each request | `check_request` | `pipelined`, `shared_locks` |
 //! | | `before_first_attempt` | `lock_wait`, `shared_locks` |
 //! | each attempt | `before_latches` | `async_commit`, which exempts `stale_read`; `conflict_queue` |
@@ -12,6 +12,7 @@
 //! | | `after_snapshot` | `async_commit` |
 //! | | `before_execute` | `pipelined`, `shared_locks` |
 //! | | `check_result` | `gc`, `lock_wait`, `shared_locks` |
+//! | | `after_execute` | `last_change` |
 //! | | `before_write` | `conflict_queue`, `flashback`, `in_memory_locks`, `lock_wait`; full disks |
 //! | each failed request | `before_response` | `conflict_queue` |
 //! | | `on_error` | corruption reports |
@@ -54,8 +55,8 @@ pub(crate) fn on_start<S: AnyStorage>(storage: &S) -> Extensions {
     let ext = Extensions::default();
     #[cfg(not(core_only))]
     let ext = {
-        let SharedState { in_memory_locks, concurrency, watchdog, .. } = storage.replica().shared_state();
-        Extensions { in_memory_locks, concurrency, watchdog, ..ext }
+        let SharedState { in_memory_locks, concurrency, watchdog, features } = storage.replica().shared_state();
+        Extensions { in_memory_locks, concurrency, watchdog, features, ..ext }
     };
     ext
 }
@@ -170,6 +171,13 @@ pub(crate) fn check_result<R: Reader>(
         Err(_) => {}
     }
     Ok(())
+}
+
+/// Completes the changes that a command has computed from `reader`.
+pub(crate) fn after_execute(ext: &Extensions, reader: &impl Reader, changes: Vec<Modify>) -> Result<Vec<Modify>> {
+    #[cfg(not(core_only))]
+    let changes = super::last_change::link(&ext.features, reader, changes)?;
+    Ok(changes)
 }
 
 /// Wakes the requests that wait for the locks that a write removes, when it is dropped.

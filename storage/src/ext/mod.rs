@@ -11,6 +11,7 @@
 //! | `gc` | safe points, removal of old versions | its command; hooks |
 //! | `in_memory_locks` | unreplicated pessimistic locks | hooks |
 //! | `keyspace` | API V2 | wrappers around the storage and around `TxnStore` |
+//! | `last_change` | skipping the records of locks and rollbacks | a hook |
 //! | `lock_wait` | wait queues and deadlock detection | hooks |
 //! | `orphans` | rolling back abandoned transactions | a hook |
 //! | `pipelined` | write buffers kept as locks | its commands; hooks; `whole_records.rs` |
@@ -41,6 +42,8 @@ pub(crate) mod hooks;
 pub mod in_memory_locks;
 #[cfg(not(core_only))]
 pub mod keyspace;
+#[cfg(not(core_only))]
+mod last_change;
 #[cfg(not(core_only))]
 pub mod lock_wait;
 #[cfg(not(core_only))]
@@ -84,4 +87,6 @@ pub(crate) struct Extensions {
     timer: Option<std::sync::Arc<dyn lock_wait::Timer>>,
     #[cfg(not(core_only))]
     resolved: stale_read::Resolved,
+    #[cfg(not(core_only))]
+    features: crate::Features,
 }

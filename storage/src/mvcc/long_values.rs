@@ -26,7 +26,8 @@ impl<'a, R: Reader> LongValues<'a, R> {
     /// The value that the transaction `start_ts` stored for the encoded `key`.
     pub(super) fn find(&mut self, key: &[u8], start_ts: u64) -> Option<Vec<u8>> {
         if self.requests == LOOKUPS {
-            self.cursor = self.reader.cursor(Cf::Default, None, self.upper.as_deref()).ok();
+            // Rollbacks and GC leave tombstones between the values.
+            self.cursor = self.reader.limited_cursor(Cf::Default, None, self.upper.as_deref(), STEPS as u64).ok();
         }
         self.requests += 1;
         let cursor = self.cursor.as_mut()?;

@@ -16,6 +16,7 @@
 //! This module never writes: [`MvccTxn`] collects changes, and a command of [`crate::txn`] passes them to the storage.
 
 mod key;
+mod lock_cursor;
 mod lock_record;
 mod long_values;
 mod records;
@@ -35,3 +36,5 @@ pub use scan_limit::with_scan_limit;
 pub use scanner::{Row, Scanner};
 pub use transaction::{MvccTxn, place_value};
 pub use view::{LockCheck, View};
+#[cfg(not(core_only))]
+pub(crate) use {records::StoredWrite, scan_limit::count_record};

@@ -173,45 +173,73 @@ impl Write {
     /// # Errors
     /// [`Error::TxnRecord`] if it is malformed.
     pub fn parse(stored: &[u8]) -> Result<Self> {
-        let StoredWrite { kind, start_ts, short_value, overlapped_rollback } = StoredWrite::parse(stored)?;
-        let short_value = short_value.map(Bytes::copy_from_slice);
-        Ok(Self { kind: kind as i32, start_ts, short_value, overlapped_rollback })
+        StoredWrite::parse(stored).map(|write| write.to_write())
     }
 }
 
+/// The field number of [`StoredWrite::last_change`].
+const LAST_CHANGE: u32 = 5;
+
 /// A [`Write`] that borrows its value. Scans read millions of records, and prost decodes only into types that own their
 /// bytes.
-pub(super) struct StoredWrite<'a> {
+pub(crate) struct StoredWrite<'a> {
     pub(super) kind: WriteKind,
     pub(super) start_ts: u64,
     pub(super) short_value: Option<&'a [u8]>,
     pub(super) overlapped_rollback: bool,
+    /// The key has no put or delete between this timestamp and the record (see `ext/last_change.rs`).
+    pub(crate) last_change: Option<u64>,
 }
 
 impl<'a> StoredWrite<'a> {
+    pub(super) fn to_write(&self) -> Write {
+        let &Self { kind, start_ts, short_value, overlapped_rollback, .. } = self;
+        Write { kind: kind as i32, start_ts, short_value: short_value.map(Bytes::copy_from_slice), overlapped_rollback }
+    }
+
+    /// Where a search for a version continues after this record at `ts`, if it can skip records.
+    pub(super) fn skip_to(&self, ts: u64) -> Option<u64> {
+        self.last_change.filter(|last_change| *last_change < ts)
+    }
+
+    #[cfg(not(core_only))]
+    pub(crate) fn changes_value(&self) -> bool {
+        matches!(self.kind, WriteKind::Put | WriteKind::Delete)
+    }
+
+    /// Sets `last_change` in an encoded record.
+    #[cfg(not(core_only))]
+    pub(crate) fn with_last_change(stored: &[u8], ts: u64) -> Bytes {
+        let mut stored = stored.to_vec();
+        prost::encoding::fixed64::encode(LAST_CHANGE, &ts, &mut stored);
+        stored.into()
+    }
+
     #[inline]
-    pub(super) fn parse(stored: &'a [u8]) -> Result<Self> {
+    pub(crate) fn parse(stored: &'a [u8]) -> Result<Self> {
         Self::decode(stored).ok_or_else(|| no_record("write", stored, "truncated field or unknown write type"))
     }
 
     #[inline]
     fn decode(mut rest: &'a [u8]) -> Option<Self> {
-        let (mut kind, mut start_ts, mut short_value, mut overlapped_rollback) = Default::default();
+        let (mut kind, mut start_ts, mut short_value, mut overlapped_rollback, mut last_change) = Default::default();
         let number = |rest: &mut &[u8]| decode_varint(rest).ok();
+        let fixed = |rest: &mut &[u8]| Some(u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?));
         while !rest.is_empty() {
             match decode_key(&mut rest).ok()? {
                 (1, WireType::Varint) => kind = number(&mut rest)? as i32,
-                (2, WireType::SixtyFourBit) => start_ts = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
+                (2, WireType::SixtyFourBit) => start_ts = fixed(&mut rest)?,
                 (3, WireType::LengthDelimited) => {
                     let length = usize::try_from(number(&mut rest)?).ok()?;
                     short_value = Some(rest.split_off(..length)?);
                 }
                 (4, WireType::Varint) => overlapped_rollback = number(&mut rest)? != 0,
+                (LAST_CHANGE, WireType::SixtyFourBit) => last_change = Some(fixed(&mut rest)?),
                 (1..=4, _) => return None,
                 (tag, wire_type) => skip_field(wire_type, tag, &mut rest, DecodeContext::default()).ok()?,
             }
         }
-        Some(Self { kind: WriteKind::try_from(kind).ok()?, start_ts, short_value, overlapped_rollback })
+        Some(Self { kind: WriteKind::try_from(kind).ok()?, start_ts, short_value, overlapped_rollback, last_change })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Limits the write records that a thread scans in point lookups.
 //!
-//! Until GC, a key has a record of every transaction that only locked it or was rolled back on it. There may be
-//! hundreds of thousands, and a lookup skips them all. A thread that serves other requests too therefore sets a limit.
+//! Until GC, a key has a record of every transaction that ended on it. The search for an old transaction's record
+//! reads all newer ones, possibly hundreds of thousands. A thread that serves other requests too sets a limit.
 //! A command that reaches it fails with [`Error::ManyRecords`], changes nothing, and can be run again on another
 //! thread.
 //!
@@ -31,7 +31,7 @@ pub fn with_scan_limit<T>(limit: usize, work: impl FnOnce() -> T) -> T {
 }
 
 /// Counts a record.
-pub(super) fn count_record() -> Result<()> {
+pub(crate) fn count_record() -> Result<()> {
     match REMAINING.get() {
         0 => Err(Error::ManyRecords),
         left => {

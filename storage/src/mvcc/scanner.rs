@@ -3,7 +3,7 @@
 //! Two cursors advance together, one over the locks and one over the write records. Invisible versions are skipped step
 //! by step, and after a few steps with one seek, so a key with a thousand old versions costs little more than one with
 //! ten. A seek costs several steps, so the scanner stops stepping while most keys need a seek, and periodically tries
-//! again.
+//! again. It leaves a key's records only when the next row is requested.
 //!
 //! A row borrows from the scanner until the next call. Most callers keep little of it, and allocating it would cost as
 //! much as reading it.
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::LockInfo;
 
 use super::key::{AFTER_VERSIONS, to_user_in};
+use super::lock_cursor::LockCursor;
 use super::long_values::LongValues;
 use super::records::StoredWrite;
 use super::transaction::value_of;
@@ -52,7 +53,7 @@ struct Version {
 pub struct Scanner<'a, R: Reader + 'a> {
     reader: &'a R,
     view: &'a View,
-    locks: R::Cursor<'a>,
+    locks: LockCursor<'a, R>,
     writes: R::Cursor<'a>,
     reverse: bool,
     /// Whether to return empty values.
@@ -66,6 +67,8 @@ pub struct Scanner<'a, R: Reader + 'a> {
     user_key: Vec<u8>,
     /// The timestamp of the record under `writes`, if that record belongs to the current key.
     at: Option<u64>,
+    /// The current key's version was taken, but `writes` has yet to move past the key.
+    must_leave: bool,
     short_value: Vec<u8>,
     /// Never contended. The lock lets a row fetch its value through `&self`.
     long_values: Mutex<LongValues<'a, R>>,
@@ -86,14 +89,12 @@ impl<'a, R: Reader> Scanner<'a, R> {
         key_only: bool,
     ) -> Result<Self> {
         let upper = (!upper.is_empty()).then_some(upper);
-        let (mut locks, mut writes) =
-            (reader.cursor(Cf::Lock, Some(lower), upper)?, reader.cursor(Cf::Write, Some(lower), upper)?);
-        for cursor in [&mut locks, &mut writes] {
-            if reverse {
-                cursor.seek_to_last();
-            } else {
-                cursor.seek_to_first();
-            }
+        let locks = LockCursor::new(reader, lower, upper, reverse);
+        let mut writes = reader.cursor(Cf::Write, Some(lower), upper)?;
+        if reverse {
+            writes.seek_to_last()
+        } else {
+            writes.seek_to_first()
         }
         let (keys, steps, (key, user_key, short_value)) = (0, STEPS, Default::default());
         let long_values = Mutex::new(LongValues::new(reader, upper));
@@ -109,6 +110,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             key,
             user_key,
             at: None,
+            must_leave: false,
             short_value,
             long_values,
             // lab:begin FIELDS Scanner::initial  hint="the initial values of your own fields"
@@ -165,15 +167,19 @@ impl<'a, R: Reader> Scanner<'a, R> {
         Ok(Cow::Owned(value_of(self.reader, &Key::from_encoded(&self.key), start_ts, short)?.into()))
     }
 
-    /// Selects the next key that has a lock or write records, and sets `user_key`. Returns false at the end. It moves
-    /// no cursor.
+    /// Selects the next key that has a lock or write records, and sets `user_key`. Returns false at the end. It selects
+    /// the same key again until its lock and its version are taken.
     fn next_key(&mut self) -> Result<bool> {
+        if std::mem::take(&mut self.must_leave) {
+            self.leave_key()?;
+        }
         // A failed cursor looks like one that has ended, and a scan may stop at its limit before the other ends.
-        let lock = if self.locks.valid() { Some(self.locks.key()) } else { self.locks.status().map(|()| None)? };
         let write = match self.writes.valid() {
             true => Some(split_versioned(self.writes.key())?),
             false => self.writes.status().map(|()| None)?,
         };
+        self.locks.search(write.map(|(key, _)| key))?;
+        let lock = self.locks.found().map(Cursor::key);
         let comes_first = |lock: &[u8], write: &[u8]| if self.reverse { lock > write } else { lock < write };
         let (key, at) = match (lock, write) {
             (Some(lock), Some((write, _))) if comes_first(lock, write) => (lock, None),
@@ -189,20 +195,14 @@ impl<'a, R: Reader> Scanner<'a, R> {
 
     /// Returns the current key's lock, and moves the lock cursor past the key.
     fn take_lock(&mut self) -> Result<Option<Lock>> {
-        if !self.locks.valid() || self.locks.key() != self.key {
-            return Ok(None);
-        }
-        let lock = Lock::parse(self.locks.value())?;
+        let Some(found) = self.locks.found().filter(|found| found.key() == self.key) else { return Ok(None) };
+        let lock = Lock::parse(found.value())?;
         self.view.on_lock(&self.user_key, &lock)?;
-        if self.reverse {
-            self.locks.prev();
-        } else {
-            self.locks.next();
-        }
+        self.locks.pass(&self.key);
         Ok(Some(lock))
     }
 
-    /// Returns the current key's version that the reader sees, and moves the write cursor past the key.
+    /// Returns the current key's version that the reader sees, and lets the write cursor move past the key.
     fn take_version(&mut self) -> Result<Option<Version>> {
         // A forward scan is positioned at the key's newest record.
         if self.view.rejects_newer && self.at.is_some_and(|ts| self.reverse || ts > self.view.ts) {
@@ -229,9 +229,9 @@ impl<'a, R: Reader> Scanner<'a, R> {
         Ok(())
     }
 
-    /// Seeks to the current key's newest record at or before the view's timestamp.
-    fn seek_to_view(&mut self) -> Result<()> {
-        let newest = Key::from_encoded(&self.key).at(self.view.ts);
+    /// Seeks to the current key's newest record at or before `ts`.
+    fn seek_to(&mut self, ts: u64) -> Result<()> {
+        let newest = Key::from_encoded(&self.key).at(ts);
         self.move_writes(|writes| writes.seek(&newest))
     }
 
@@ -255,15 +255,25 @@ impl<'a, R: Reader> Scanner<'a, R> {
         while self.at.is_some_and(|ts| ts > self.view.ts) {
             passed += 1;
             if passed > self.steps {
-                self.seek_to_view()?;
+                self.seek_to(self.view.ts)?;
             } else {
                 self.move_writes(Cursor::next)?;
             }
         }
-        let found = self.find_version()?;
+        self.must_leave = true;
+        self.find_version()
+    }
+
+    /// Moves the write cursor past the remaining records of the current key.
+    fn leave_key(&mut self) -> Result<()> {
+        if self.reverse {
+            // No record has the bare E(key), so this finds the last record of the previous key.
+            self.writes.seek_for_prev(&self.key);
+            return Ok(());
+        }
         for _ in 0..self.steps {
             if self.at.is_none() {
-                return Ok(found);
+                return Ok(());
             }
             self.move_writes(Cursor::next)?;
         }
@@ -274,16 +284,20 @@ impl<'a, R: Reader> Scanner<'a, R> {
             self.writes.seek(&self.key);
             self.key.truncate(length);
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Finds the newest version from the cursor on, and leaves the cursor at its record.
     fn find_version(&mut self) -> Result<Option<Version>> {
-        let mut found = None;
+        let (mut found, mut is_first) = (None, true);
         while let Some(commit_ts) = self.at
             && !self.read_record(commit_ts, &mut found)?
         {
-            self.move_writes(Cursor::next)?;
+            match StoredWrite::parse(self.writes.value())?.skip_to(commit_ts) {
+                Some(ts) if !is_first => self.seek_to(ts)?,
+                _ => self.move_writes(Cursor::next)?,
+            }
+            is_first = false;
         }
         Ok(found)
     }
@@ -291,7 +305,9 @@ impl<'a, R: Reader> Scanner<'a, R> {
     /// The oldest version comes first, so the last one at or before the view's timestamp counts.
     fn take_version_backward(&mut self) -> Result<Option<Version>> {
         let mut found = None;
-        for _ in 0..self.steps {
+        // Stepping reads up to the previous key, which a scan of one row does not need.
+        let is_first = self.keys == 1;
+        for _ in 0..if is_first { 0 } else { self.steps } {
             let Some(commit_ts) = self.at else { return Ok(found) };
             if commit_ts <= self.view.ts {
                 self.read_record(commit_ts, &mut found)?;
@@ -299,11 +315,10 @@ impl<'a, R: Reader> Scanner<'a, R> {
             self.move_writes(Cursor::prev)?;
         }
         if self.at.is_some() {
-            self.steps = 1;
-            self.seek_to_view()?;
+            self.steps = if is_first { STEPS } else { 1 };
+            self.seek_to(self.view.ts)?;
             found = self.find_version()?;
-            // No record has the bare E(key), so this finds the last record of the previous key.
-            self.writes.seek_for_prev(&self.key);
+            self.must_leave = true;
         }
         Ok(found)
     }

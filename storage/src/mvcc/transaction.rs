@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::lock_record::{self, LockRecord};
+use super::records::StoredWrite;
 use super::scan_limit::count_record;
 use super::{Key, Lock, LockRecords, SHORT_VALUE, Write, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Error, Modify, Reader, Result};
@@ -175,7 +176,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     pub fn version(&self, key: &Key, ts: u64) -> Result<Option<(u64, Write)>> {
         // lab:begin 4A txn::version  hint="the newest Put or Delete at or before ts decides, and a Delete gives None; Lock and Rollback records are not versions"
         let mut found = None;
-        self.visit_writes(key, ts, |commit_ts, write| match write.kind() {
+        self.visit_versions(key, ts, |commit_ts, write| match write.kind() {
             WriteKind::Put => {
                 found = Some((commit_ts, write));
                 false
@@ -212,6 +213,24 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
             cursor.next();
         }
         cursor.status()
+    }
+
+    /// Like [`visit_writes`](Self::visit_writes), but may omit `Lock` and `Rollback` records.
+    #[allow(dead_code)] // a solution may use `visit_writes` instead
+    fn visit_versions(&self, key: &Key, ts: u64, mut visit: impl FnMut(u64, Write) -> bool) -> Result<()> {
+        let mut records = self.reader.versions_cursor(&key.at(ts), &key.end())?;
+        while records.valid() {
+            count_record()?;
+            let (commit_ts, write) = (split_versioned(records.key())?.1, StoredWrite::parse(records.value())?);
+            if !visit(commit_ts, write.to_write()) {
+                return Ok(());
+            }
+            match write.skip_to(commit_ts) {
+                Some(ts) => records.seek(&key.at(ts)),
+                None => records.next(),
+            }
+        }
+        records.status()
     }
 }
 

@@ -11,7 +11,7 @@ mod cas;
 #[cfg(not(core_only))]
 mod checksum;
 mod clock;
-mod copies;
+pub(crate) mod copies;
 mod delete;
 mod get;
 mod limits;

@@ -98,7 +98,9 @@ fn scan_region<R: Reader>(
             quota.take(cursor.key().len() + value.len())?;
             pairs.push((copies.of(cursor.key()), copies.of(value)));
         }
-        if scan.reverse {
+        if pairs.len() == scan.limit {
+            break; // one more step could skip any number of deleted keys
+        } else if scan.reverse {
             cursor.prev();
         } else {
             cursor.next();

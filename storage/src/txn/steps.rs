@@ -118,6 +118,7 @@ impl<S: AnyStorage> TxnStore<S> {
         if changes.is_empty() {
             return Ok(());
         }
+        let changes = hooks::after_execute(&self.ext, &attempt.region.reader, changes)?;
         let Attempt { region, pending, latches, .. } = attempt;
         let mut ctx = Context { term: region.term, ..ctx.clone() };
         let mut storage = Cow::Borrowed(&self.storage);

@@ -97,6 +97,11 @@ async fn data_of_format_5_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn data_of_format_6_opens() {
+    opens("format-6").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn data_of_aacd2bc2_opens() {
     opens("aacd2bc2").await;
 }

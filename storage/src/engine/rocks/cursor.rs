@@ -1,9 +1,9 @@
 //! The cursor over RocksDB's iterator.
 
-use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions};
+use rocksdb::{DB, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions};
 
 use super::error::from_rocks;
-use crate::{Cursor, Result};
+use crate::{Cursor, Error, Result};
 
 /// A cursor over a `RocksEngine` or its snapshot.
 pub struct RocksCursor<'a> {
@@ -90,6 +90,9 @@ impl Cursor for RocksCursor<'_> {
     }
 
     fn status(&self) -> Result<()> {
-        self.iterator.status().map_err(from_rocks)
+        self.iterator.status().map_err(|error| match error.kind() {
+            ErrorKind::Incomplete => Error::ManyRecords,
+            _ => from_rocks(error),
+        })
     }
 }

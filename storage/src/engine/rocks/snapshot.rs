@@ -60,6 +60,18 @@ impl Reader for RocksSnapshot {
         self.iterate(cf, passing_options(lower, upper))
     }
 
+    fn limited_cursor(
+        &self,
+        cf: Cf,
+        lower: Option<&[u8]>,
+        upper: Option<&[u8]>,
+        max_skipped: u64,
+    ) -> Result<RocksCursor<'_>> {
+        let mut options = read_options(lower, upper);
+        options.set_max_skippable_internal_keys(max_skipped);
+        self.iterate(cf, options)
+    }
+
     fn versions_cursor(&self, lower: &[u8], upper: &[u8]) -> Result<RocksCursor<'_>> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(upper);
