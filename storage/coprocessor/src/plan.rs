@@ -116,12 +116,12 @@ fn chain<'a, S: Source>(plan: &DagRequest, ranges: Vec<KeyRange>, source: &'a S)
     Ok((last, all))
 }
 
-/// So many that everything that the plan computes of them fits into [`MEMORY`], and fewer than twice a limit that
+/// So many that everything that the plan computes of them fits into [`MEMORY`], and no more than a limit that
 /// directly follows the scan.
 fn rows_at_a_time(plan: &DagRequest) -> usize {
     let columns = plan.executors.iter().map(columns).sum::<usize>();
     let limit = plan.executors.get(1).and_then(|step| step.limit.as_ref()).map_or(u64::MAX, |step| step.limit);
-    (MEMORY / CELL / columns.max(1)).clamp(1, limit.min(ROWS as u64).next_power_of_two() as usize)
+    (MEMORY / CELL / columns.max(1)).clamp(1, limit.clamp(1, ROWS as u64) as usize)
 }
 
 /// The columns that a step reads and computes, those in between included.

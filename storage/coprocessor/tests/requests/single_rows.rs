@@ -5,12 +5,12 @@ use coprocessor::{Dag, row, run};
 use prost::Message;
 use proto::coprocessor::{KeyRange, Request, Response};
 use proto::kvrpcpb::{CommitRequest, Context, Mutation, Op, PrewriteRequest};
-use proto::tipb::{ColumnInfo, DagRequest, ExecType, Executor, IndexScan, SelectResponse, TableScan};
+use proto::tipb::{ColumnInfo, DagRequest, ExecType, Executor, IndexScan, Limit, SelectResponse, TableScan};
 use storage::raw::{Limits, Unlimited};
 use storage::txn::TxnStore;
 use storage::{MemEngine, Standalone};
 
-use super::support::{Table, plan, rows};
+use super::support::{Table, plan, ranges, rows, table_scan};
 
 type Store = TxnStore<Standalone<MemEngine>>;
 
@@ -49,6 +49,15 @@ fn ask(store: &Store, ranges: &[(i64, i64)], desc: bool) -> Result<Vec<u8>, Box<
     }
     let answer = SelectResponse::decode(answer.data).expect("an answer to a plan");
     Ok(answer.chunks.iter().flat_map(|chunk| chunk.rows_data.to_vec()).collect())
+}
+
+#[test]
+fn a_scan_reads_no_rows_past_its_limit() {
+    let table: Vec<_> = (0..100).map(|handle| vec![Datum::Int(handle)]).collect();
+    let limit = Executor { tp: ExecType::TypeLimit as i32, limit: Some(Limit { limit: 3 }), ..Default::default() };
+    let request = DagRequest { collect_execution_summaries: true, ..plan(vec![table_scan(false), limit], &[0]) };
+    let response = run(&request, ranges(&[]), &Table::of(&table), |_| Ok(())).unwrap();
+    assert_eq!(response.execution_summaries[0].num_produced_rows, Some(3));
 }
 
 #[test]
