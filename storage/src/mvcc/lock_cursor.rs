@@ -35,11 +35,13 @@ impl<'a, R: Reader> LockCursor<'a, R> {
     }
 
     /// The cursor at the lock that [`search`](Self::search) has found.
+    #[inline]
     pub(super) fn found(&self) -> Option<&R::Cursor<'a>> {
         self.cursor.as_ref().filter(|cursor| cursor.valid())
     }
 
     /// Searches for the next lock, at least up to and including the key `until`. With `None`, searches to the end.
+    #[inline]
     pub(super) fn search(&mut self, until: Option<&[u8]>) -> Result<()> {
         while !self.has_ended && self.found().is_none() {
             if let Some(cursor) = &self.cursor {

@@ -220,7 +220,7 @@ impl<'a> StoredWrite<'a> {
         Self::decode(stored).ok_or_else(|| no_record("write", stored, "truncated field or unknown write type"))
     }
 
-    #[inline]
+    #[inline(always)]
     fn decode(mut rest: &'a [u8]) -> Option<Self> {
         let (mut kind, mut start_ts, mut short_value, mut overlapped_rollback, mut last_change) = Default::default();
         let number = |rest: &mut &[u8]| decode_varint(rest).ok();

@@ -254,7 +254,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
         let mut passed = 0;
         while self.at.is_some_and(|ts| ts > self.view.ts) {
             passed += 1;
-            if passed > self.steps {
+            if passed > self.steps || self.keys == 1 {
                 self.seek_to(self.view.ts)?;
             } else {
                 self.move_writes(Cursor::next)?;

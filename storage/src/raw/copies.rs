@@ -19,6 +19,7 @@ pub(crate) struct Copies {
 
 impl Copies {
     /// Copies only borrowed data.
+    #[inline]
     pub fn of_cow(&mut self, data: Cow<'_, [u8]>) -> Bytes {
         match data {
             Cow::Borrowed(data) => self.of(data),
@@ -27,6 +28,7 @@ impl Copies {
     }
 
     /// Like [`Bytes::copy_from_slice`].
+    #[inline]
     pub fn of(&mut self, data: &[u8]) -> Bytes {
         self.copied += data.len();
         if data.len() > LONGEST_SHARED || self.copied < 2 * LONGEST_SHARED {

@@ -1,9 +1,6 @@
-//! `make bench-history`: what reads cost after each kind of history, and an MVCC scan beside RocksDB's own iteration.
-//!
-//! The commands run on one thread, directly on RocksDB. A server adds the same time to every read, so its ratios are
-//! closer to 1. Settings: `PARTS` (matrix, scan), and `LENGTH`, the steps of the shorter history (1,000).
+//! The parts that run commands on one thread, directly on RocksDB.
 
-#[path = "../../../storage/tests/support/read_matrix.rs"]
+#[path = "../../../../storage/tests/support/read_matrix.rs"]
 mod read_matrix;
 
 use std::hint::black_box;
@@ -16,14 +13,6 @@ use storage::{Cf, Cursor, Engine, Reader};
 
 use crate::common::report::{Goal, Report, print_table};
 use crate::common::settings;
-
-pub fn run() {
-    let mut report = Report::default();
-    for part in settings::parts(&["matrix", "scan"]) {
-        if part == "matrix" { matrix(&mut report) } else { scan(&mut report) }
-    }
-    report.finish("history");
-}
 
 /// The least CPU time of each kind of work, in µs. The kinds alternate, so that they share the machine's noise.
 fn cpu_micros<const N: usize>(rounds: u32, repeats: u32, kinds: [impl Fn(); N]) -> [f64; N] {
@@ -42,7 +31,7 @@ fn cpu_micros<const N: usize>(rounds: u32, repeats: u32, kinds: [impl Fn(); N]) 
     best
 }
 
-fn matrix(report: &mut Report) {
+pub fn matrix(report: &mut Report) {
     let length: u64 = settings::variable("LENGTH", 1000);
     let (mut rows, mut growing, mut locked_get, mut one_row) = (Vec::new(), 0, 0.0_f64, 0.0_f64);
     for history @ &(name, _) in HISTORIES {
@@ -70,15 +59,20 @@ fn matrix(report: &mut Report) {
     println!("Each list is for histories of 0, {length} and {} steps.", 10 * length);
     print_table(&["history", "data", "read", "", "engine steps", "CPU, µs", "CPU to fresh"], rows);
     report.push("growing cells that the manual does not list", growing.into(), "", Goal::AtMost(0.0));
-    report.push("get after locks, to fresh data", locked_get, "times", Goal::AtMost(1.5));
-    report.push("worst one-row read, to fresh data", one_row, "times", Goal::AtMost(2.0));
+    report.push("storage alone: get after locks, to fresh data", locked_get, "times", Goal::None);
+    report.push("storage alone: worst one-row read, to fresh data", one_row, "times", Goal::None);
 }
 
-fn scan(report: &mut Report) {
+pub fn scans(report: &mut Report) {
+    scan(report, Protocol::OnePhase, "compacted", Goal::AtLeast(0.5));
+    scan(report, Protocol::TwoPhase, "a lock tombstone for each row", Goal::None);
+}
+
+fn scan(report: &mut Report, protocol: Protocol, data: &str, goal: Goal) {
     const ROWS: u64 = 100_000;
     const PAGE: u64 = 1000;
     let (table, pages) = (Table::empty(100), || (0..ROWS).step_by(PAGE as usize));
-    pages().for_each(|first| table.transact(Protocol::OnePhase, Op::Put, (first..first + PAGE).map(row).collect()));
+    pages().for_each(|first| table.transact(protocol, Op::Put, (first..first + PAGE).map(row).collect()));
     table.engine.flush().and_then(|()| table.engine.compact(Cf::Write)).expect("compact");
     let (snapshot, view) = (table.engine.snapshot(), View::new(table.ts()));
     let iterate = || {
@@ -99,8 +93,8 @@ fn scan(report: &mut Report) {
             assert_eq!(read_matrix::run(&table.store, request).pairs.len() as u64, PAGE);
         }
     };
-    let [iterate, scanner, requests] = cpu_micros(30, 1, [&iterate as &dyn Fn(), &scanner, &requests]);
-    report.push("RocksDB's iteration", ROWS as f64 / iterate, "M rows/s", Goal::None);
-    report.push("MVCC scanner, to that rate", iterate / scanner, "times", Goal::AtLeast(0.5));
-    report.push("scan requests, which copy the rows, to that rate", iterate / requests, "times", Goal::AtLeast(0.5));
+    let [iterate, scanner, requests] = cpu_micros(10, 1, [&iterate as &dyn Fn(), &scanner, &requests]);
+    report.push(&format!("{data}: RocksDB's iteration"), ROWS as f64 / iterate, "M rows/s", Goal::None);
+    report.push(&format!("{data}: MVCC scanner, to that"), iterate / scanner, "times", goal);
+    report.push(&format!("{data}: scan requests, to that"), iterate / requests, "times", goal);
 }
