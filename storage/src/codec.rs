@@ -16,7 +16,6 @@ pub fn decode_bytes_exact(encoded: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// Like [`decode_bytes_exact`], but reuses the allocation of `key`.
-#[inline]
 pub(crate) fn decode_bytes_exact_in(encoded: &[u8], key: &mut Vec<u8>) -> Result<()> {
     codec::decode_bytes_exact_in(encoded, key).map_err(corrupted)
 }

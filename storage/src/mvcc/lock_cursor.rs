@@ -2,7 +2,7 @@
 //!
 //! Every two-phase commit leaves tombstones in the column family `lock`, and a plain cursor skips all of them on its
 //! way to the next lock, however few rows the scan wants. So two kinds of cursor alternate: one that is bounded to a
-//! *window* of the scan's next keys, and one that gives up after as many tombstones. The windows double in size.
+//! *window* of the scan's next keys, and one that gives up after half as many tombstones. The windows grow.
 //!
 //! Owner: a scanner. Invariant: each cursor starts where the last is known to have been, so the keys between two rows
 //! are covered too, and a lock on a key without versions is found.
@@ -12,7 +12,7 @@ use super::split_versioned;
 use crate::{Cf, Cursor, Error, Reader, Result};
 
 /// The keys in the second window. The first has one.
-const FIRST_REACH: u64 = 8;
+const FIRST_REACH: u64 = 16;
 
 pub(super) struct LockCursor<'a, R: Reader + 'a> {
     reader: &'a R,
@@ -24,7 +24,7 @@ pub(super) struct LockCursor<'a, R: Reader + 'a> {
     cursor: Option<R::Cursor<'a>>,
     /// The far bound of the latest cursor, if that had a window.
     window: Option<Vec<u8>>,
-    /// The keys or tombstones that a cursor may read ahead.
+    /// The keys that the next window reaches ahead.
     reach: u64,
 }
 
@@ -87,8 +87,8 @@ impl<'a, R: Reader> LockCursor<'a, R> {
         let mut cursor = match (until, self.window.take()) {
             (None, _) => self.reader.cursor(Cf::Lock, lower, upper)?,
             (Some(_), Some(_)) => {
-                self.reach = 2 * self.reach + FIRST_REACH;
-                self.reader.limited_cursor(Cf::Lock, lower, upper, self.reach)?
+                self.reach += self.reach / 2 + FIRST_REACH;
+                self.reader.limited_cursor(Cf::Lock, lower, upper, self.reach / 2)?
             }
             (Some(key), None) => {
                 self.window = Some(self.bound_after(&self.look_ahead(key)?));

@@ -217,10 +217,23 @@ impl<'a> StoredWrite<'a> {
 
     #[inline]
     pub(crate) fn parse(stored: &'a [u8]) -> Result<Self> {
+        // Most records are a put of a short value: fields 2 and 3, with a length of one byte.
+        if let Some(([0x11, start_ts @ .., 0x1A, length @ ..0x80], value)) = stored.split_first_chunk::<11>()
+            && value.len() == usize::from(*length)
+        {
+            let (kind, start_ts) = (WriteKind::Put, u64::from_le_bytes(*start_ts));
+            return Ok(Self {
+                kind,
+                start_ts,
+                short_value: Some(value),
+                overlapped_rollback: false,
+                last_change: None,
+            });
+        }
         Self::decode(stored).ok_or_else(|| no_record("write", stored, "truncated field or unknown write type"))
     }
 
-    #[inline(always)]
+    #[inline]
     fn decode(mut rest: &'a [u8]) -> Option<Self> {
         let (mut kind, mut start_ts, mut short_value, mut overlapped_rollback, mut last_change) = Default::default();
         let number = |rest: &mut &[u8]| decode_varint(rest).ok();

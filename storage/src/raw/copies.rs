@@ -2,8 +2,6 @@
 //!
 //! Owner: the scan. Invariant: the unused space is less than what was copied, because no quota counts it.
 
-use std::borrow::Cow;
-
 use bytes::{Bytes, BytesMut};
 
 /// Longer data gets an allocation of its own.
@@ -12,23 +10,13 @@ const LARGEST_CHUNK: usize = 16 * LONGEST_SHARED;
 
 /// The chunk that is being filled.
 #[derive(Default)]
-pub(crate) struct Copies {
+pub(super) struct Copies {
     chunk: BytesMut,
     copied: usize,
 }
 
 impl Copies {
-    /// Copies only borrowed data.
-    #[inline]
-    pub fn of_cow(&mut self, data: Cow<'_, [u8]>) -> Bytes {
-        match data {
-            Cow::Borrowed(data) => self.of(data),
-            Cow::Owned(data) => data.into(),
-        }
-    }
-
     /// Like [`Bytes::copy_from_slice`].
-    #[inline]
     pub fn of(&mut self, data: &[u8]) -> Bytes {
         self.copied += data.len();
         if data.len() > LONGEST_SHARED || self.copied < 2 * LONGEST_SHARED {

@@ -11,7 +11,7 @@ mod cas;
 #[cfg(not(core_only))]
 mod checksum;
 mod clock;
-pub(crate) mod copies;
+mod copies;
 mod delete;
 mod get;
 mod limits;

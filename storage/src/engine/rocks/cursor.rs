@@ -65,7 +65,6 @@ impl Cursor for RocksCursor<'_> {
         self.go(DBRawIteratorWithThreadMode::seek_to_last);
     }
 
-    #[inline]
     fn next(&mut self) {
         if self.valid {
             self.go(DBRawIteratorWithThreadMode::next);
@@ -78,17 +77,14 @@ impl Cursor for RocksCursor<'_> {
         }
     }
 
-    #[inline]
     fn valid(&self) -> bool {
         self.valid
     }
 
-    #[inline]
     fn key(&self) -> &[u8] {
         self.iterator.key().expect("invariant: the caller checked that the cursor is valid")
     }
 
-    #[inline]
     fn value(&self) -> &[u8] {
         self.iterator.value().expect("invariant: the caller checked that the cursor is valid")
     }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Context, KeyError, KvPair, ScanRequest, ScanResponse};
 
 use crate::mvcc::{Key, Row, Scanner, View};
-use crate::raw::copies::Copies;
 use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::{Executed, size_of_error};
 use crate::{Reader, Result};
@@ -67,13 +66,13 @@ impl Pairs for ScanRequest {
         }
         // lab:begin 4C scan::pairs  hint="the scanner's first self.limit rows, each charged to input.quota; a locked key is a pair with an error, and counts towards the limit"
         let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
-        let (mut pairs, mut copies) = (Vec::with_capacity(ROWS.min(self.limit as usize)), Copies::default());
+        let mut pairs = Vec::with_capacity(ROWS.min(self.limit as usize));
         while pairs.len() < self.limit as usize
             && let Some(Row { key, found }) = scanner.next_row()?
         {
-            let key = copies.of(key);
+            let key = Bytes::copy_from_slice(key);
             let pair = match found {
-                Ok((_, value)) => KvPair { key, value: copies.of_cow(value), ..Default::default() },
+                Ok((_, value)) => KvPair { key, value: value.into_owned().into(), ..Default::default() },
                 Err(lock) => {
                     let error = KeyError { locked: Some(*lock), ..Default::default() };
                     input.quota.take(size_of_error(&error))?;
@@ -90,7 +89,7 @@ impl Pairs for ScanRequest {
 
 /// Returns the first of every `sample_step` pairs, and every lock.
 fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: &Input<'_, R>) -> Result<Vec<KvPair>> {
-    let (mut pairs, mut copies, mut to_skip) = (Vec::new(), Copies::default(), 0);
+    let (mut pairs, mut to_skip) = (Vec::new(), 0);
     while pairs.len() < request.limit as usize
         && let Some(Row { key, found }) = scanner.next_row()?
     {
@@ -102,12 +101,12 @@ fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: 
             }
             Ok((_, value)) => {
                 to_skip = request.sample_step - 1;
-                (copies.of_cow(value), None)
+                (value.into_owned().into(), None)
             }
             Err(lock) => (Bytes::new(), Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() }))),
         };
         input.quota.take(key.len() + value.len() + error.as_deref().map_or(0, size_of_error))?;
-        pairs.push(KvPair { key: copies.of(key), value, error, ..Default::default() });
+        pairs.push(KvPair { key: Bytes::copy_from_slice(key), value, error, ..Default::default() });
     }
     Ok(pairs)
 }

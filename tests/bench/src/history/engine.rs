@@ -93,7 +93,7 @@ fn scan(report: &mut Report, protocol: Protocol, data: &str, goal: Goal) {
             assert_eq!(read_matrix::run(&table.store, request).pairs.len() as u64, PAGE);
         }
     };
-    let [iterate, scanner, requests] = cpu_micros(10, 1, [&iterate as &dyn Fn(), &scanner, &requests]);
+    let [iterate, scanner, requests] = cpu_micros(20, 1, [&iterate as &dyn Fn(), &scanner, &requests]);
     report.push(&format!("{data}: RocksDB's iteration"), ROWS as f64 / iterate, "M rows/s", Goal::None);
     report.push(&format!("{data}: MVCC scanner, to that"), iterate / scanner, "times", goal);
     report.push(&format!("{data}: scan requests, to that"), iterate / requests, "times", goal);
