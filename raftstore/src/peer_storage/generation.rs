@@ -88,6 +88,10 @@ impl Generation {
         matches!(*self.state.borrow(), State::Wanted)
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        matches!(*self.state.borrow(), State::Ready(_))
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         matches!(*self.state.borrow(), State::Running(_))
     }

@@ -176,6 +176,12 @@ impl RegionSize {
         self.unscanned_bytes >= limits.split_bytes.max(MIN_BURST_BYTES)
     }
 
+    /// Whether the puts since the last scan exceed both its result and `min_bytes`. They may all be overwrites.
+    #[cfg(not(core_only))]
+    pub(crate) fn may_have_doubled(&self, min_bytes: u64) -> bool {
+        self.checked.is_some_and(|(bytes, _)| self.unscanned_bytes > bytes.max(min_bytes))
+    }
+
     /// Whether data was removed since the last scan, so that the estimate may be far too high.
     pub(crate) fn has_removals(&self) -> bool {
         self.is_known() && (self.since.deleted_ranges > 0 || self.since.deleted_keys > self.since.deleted_locks)

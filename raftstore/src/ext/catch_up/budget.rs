@@ -15,7 +15,7 @@ use std::{
 use crossbeam_channel::Sender;
 use proto::eraftpb::Entry;
 
-use super::window::Window;
+use super::window::{MIN_PATIENCE, Window};
 use crate::{config::Config, error::Result};
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -151,8 +151,7 @@ impl Budget {
     }
 
     pub(super) fn mark_lagging(&self) {
-        let mut state = self.state();
-        state.lagging_ticks = state.window.patience();
+        self.state().lagging_ticks = MIN_PATIENCE;
     }
 
     pub(super) fn enqueue(&self, request: &Arc<Request>) {
@@ -169,15 +168,13 @@ impl Budget {
     pub(super) fn grant(self: &Arc<Self>) -> Option<(Arc<Request>, Grant)> {
         let mut state = self.state();
         self.has_requests.store(state.waiting.iter().any(|queue| !queue.is_empty()), SeqCst);
-        if self.is_exhausted() {
-            return None;
-        }
-        let window = state.window.bytes;
-        let queues = match self.used(Resource::OldEntries) < window {
-            true => &mut state.waiting[..],
-            false => std::slice::from_mut(&mut state.waiting[Priority::Current as usize]),
-        };
-        let mut requests = queues.iter_mut().flat_map(|queue| std::iter::from_fn(|| queue.pop_front()));
+        let old = self.used(Resource::OldEntries);
+        // Current entries that queue on the link shrink the window, and would starve the old ones.
+        let window = state.window.bytes.max(self.used(Resource::Entries).saturating_sub(old).min(self.limit) / 2);
+        let has_room =
+            |priority| if priority == Priority::Current as usize { !self.is_exhausted() } else { old < window };
+        let queues = state.waiting.iter_mut().enumerate().filter(|(priority, _)| has_room(*priority));
+        let mut requests = queues.flat_map(|(_, queue)| std::iter::from_fn(|| queue.pop_front()));
         let request = requests.find_map(|request| request.upgrade())?;
         let mut grant = Grant([Resource::Entries, Resource::OldEntries].map(|resource| self.charge(resource)));
         grant.raise_to(window.div_ceil(4).min(self.max_batch));

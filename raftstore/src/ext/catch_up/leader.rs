@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{error::Result, peer::Peer};
 
-/// A request for old entries that has waited this many ticks shows that its store lags.
+/// A follower that needs old entries for this many ticks in a row shows that its store lags.
 const LONG_WAIT: u64 = 4;
 
 /// A leader's followers.
@@ -60,15 +60,17 @@ pub(super) struct Follower {
     /// When a snapshot for it was last seen in generation.
     pub(super) generated_at: u64,
     batches: VecDeque<Batch>,
-    /// With its tick.
-    request: Option<(Arc<Request>, u64)>,
+    request: Option<Arc<Request>>,
+    /// When it last requested no old entries.
+    satisfied_at: u64,
     /// No request is made before this.
     paused_until: u64,
     matched: u64,
     /// When it last acknowledged entries, or had none in flight.
     advanced_at: u64,
-    /// Since it was last current: the bytes of its batches, and whether the log was compacted to send a snapshot.
+    /// Since it was last current: its batches' totals, and whether the log was compacted to send a snapshot.
     sent_bytes: u64,
+    sent_entries: u64,
     has_skipped_log: bool,
 }
 
@@ -83,10 +85,12 @@ impl Follower {
             generated_at: 0,
             batches: VecDeque::new(),
             request: None,
+            satisfied_at: now,
             paused_until: 0,
             matched: 0,
             advanced_at: now,
             sent_bytes: 0,
+            sent_entries: 0,
             has_skipped_log: false,
         }
     }
@@ -131,13 +135,16 @@ impl<E: Engine> Peer<E> {
         }
         self.update_followers();
         let (mut followers, now) = (std::mem::take(&mut self.ext.followers.list), self.ticks.now());
-        self.node.defer_entries(followers.iter().filter(|it| it.budget.is_exhausted()).map(|it| it.id).collect());
         for follower in &mut followers {
             let Some(progress) = self.node.raft.tracker().get(follower.id) else { continue };
             follower.observe(progress, now);
             if self.is_current(progress) {
-                (follower.sent_bytes, follower.has_skipped_log) = (0, false);
+                (follower.sent_bytes, follower.sent_entries, follower.has_skipped_log) = (0, 0, false);
             }
+        }
+        let held = followers.iter().filter(|it| it.budget.is_exhausted() || it.is_stalled(now));
+        self.node.defer_entries(held.map(|it| it.id).collect());
+        for follower in &mut followers {
             self.send_granted(follower);
             self.request_batch(follower);
         }
@@ -172,7 +179,7 @@ impl<E: Engine> Peer<E> {
     }
 
     fn send_granted(&mut self, follower: &mut Follower) {
-        let Some((request, _)) = &follower.request else { return };
+        let Some(request) = &follower.request else { return };
         let Some((grant, read)) = lock(&request.result).take() else { return };
         // An outdated read may have failed, because the log was compacted meanwhile.
         let is_due = self.node.deferred_index(follower.id) == Some(request.on_disk.start);
@@ -199,13 +206,14 @@ impl<E: Engine> Peer<E> {
     /// Returns the bytes of the entries.
     fn send_entries(&mut self, follower: &mut Follower, entries: Vec<Entry>) -> u64 {
         let Some(last) = entries.last().cloned() else { return 0 };
-        let (bytes, is_old) = (entries.iter().map(entry_size).sum(), entries[0].index <= self.node.raft.committed());
+        let (bytes, first_index) = (entries.iter().map(entry_size).sum(), entries[0].index);
         if !self.node.send_entries(follower.id, entries) {
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
-        } else if is_old {
+        } else if first_index <= self.node.raft.committed() {
             self.node.store().terms.remember(&last);
             follower.batches.push_back(Batch { last_index: last.index, bytes, sent_at: self.ticks.now() });
             follower.sent_bytes += bytes;
+            follower.sent_entries += last.index + 1 - first_index;
         }
         bytes
     }
@@ -220,20 +228,22 @@ impl<E: Engine> Peer<E> {
         let now = self.ticks.now();
         let next = self.node.deferred_index(follower.id);
         let Some(next) = next.filter(|_| now >= follower.paused_until && !follower.is_stalled(now)) else {
-            follower.request = None;
+            (follower.request, follower.satisfied_at) = (None, now);
             return;
         };
-        // The size of a log is unknown after a restart. What was sent so far is the best guess at the rest.
-        let backlog = self.log_bytes_from(next).max(follower.sent_bytes);
+        // The size of a log is unknown after a restart. The batches so far predict at most as much again.
+        let predicted = follower.sent_bytes / follower.sent_entries.max(1) * (self.node.raft.last_index() + 1 - next);
+        let backlog = self.log_bytes_from(next).max(predicted.min(follower.sent_bytes));
         let priority = match backlog > self.context.config.max_message_bytes {
             _ if next > self.node.raft.committed() => Priority::Current,
             _ if self.quorum_needs(follower) => Priority::Quorum,
             false => Priority::Small,
             true => Priority::Bulk,
         };
-        follower.request.take_if(|(request, _)| (request.on_disk.start, request.priority) != (next, priority));
-        let has_waited = follower.request.as_ref().is_some_and(|(_, since)| now >= since + LONG_WAIT);
-        if priority != Priority::Current && (priority == Priority::Bulk || has_waited) {
+        follower.request.take_if(|request| (request.on_disk.start, request.priority) != (next, priority));
+        if priority == Priority::Current {
+            follower.satisfied_at = now;
+        } else if now >= follower.satisfied_at + LONG_WAIT {
             self.mark_lagging(follower);
         }
         if follower.request.is_some() {
@@ -246,7 +256,7 @@ impl<E: Engine> Peer<E> {
         let on_disk = next..self.first_in_memory().max(next);
         let request = Arc::new(Request { region_id: self.region.id, priority, on_disk, result: Mutex::default() });
         follower.budget.enqueue(&request);
-        follower.request = Some((request, now));
+        follower.request = Some(request);
     }
 
     /// Learners do not count, or rebalancing would keep leaders from every store.
@@ -256,18 +266,20 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    fn log_bytes_from(&self, index: u64) -> u64 {
+    pub(super) fn log_bytes_from(&self, index: u64) -> u64 {
         let (first, end) = (self.node.raft.first_index(), self.node.raft.last_index() + 1);
         self.node.store().log_bytes() / (end - first) * (end - index)
     }
 
-    fn quorum_needs(&self, follower: &Follower) -> bool {
+    pub(super) fn is_on_live_store(&self, peer_id: u64) -> bool {
+        self.region.peers.iter().any(|member| member.id == peer_id && self.context.living.contains(member.store_id))
+    }
+
+    pub(super) fn quorum_needs(&self, follower: &Follower) -> bool {
         let tracker = self.node.raft.tracker();
-        let is_alive = |id| {
-            let member = self.region.peers.iter().find(|member| member.id == id);
-            member.is_some_and(|member| self.context.living.contains(member.store_id))
+        let helps = |id| {
+            id == self.peer.id || self.is_on_live_store(id) && tracker.get(id).is_some_and(|it| self.is_current(it))
         };
-        let helps = |id| id == self.peer.id || is_alive(id) && tracker.get(id).is_some_and(|it| self.is_current(it));
         tracker.voters().contains(follower.id) && tracker.voters().vote_result(|id| Some(helps(id))) != VoteResult::Won
     }
 }

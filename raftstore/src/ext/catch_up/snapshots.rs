@@ -7,18 +7,39 @@ use slog::info;
 use storage::Engine;
 
 use super::{budget::Resource, window::MIN_PATIENCE};
-use crate::peer::Peer;
+use crate::{
+    peer::{Effects, Peer},
+    split::CutPolicy,
+};
 
 /// The snapshots for one destination are limited to the bytes of this many full regions, and to this number.
 const FULL_REGIONS: u64 = 2;
 const MAX_SNAPSHOTS: u64 = 32;
 
 impl<E: Engine> Peer<E> {
+    /// The fixed cost of a snapshot, as bytes of entries.
+    fn snapshot_overhead(&self) -> u64 {
+        self.context.config.log_gc_size_limit / 16
+    }
+
+    /// Keeps the region's size within a factor of two while a follower lags. Called at every tick.
+    pub(crate) fn measure_for_catch_up(&mut self, effects: &mut Effects<E>) {
+        let (raft, overhead) = (&self.node.raft, self.snapshot_overhead());
+        let mut followers = self.ext.followers.list.iter().filter_map(|follower| raft.tracker().get(follower.id));
+        if self.splits.size.may_have_doubled(overhead)
+            && !self.is_splitting()
+            && followers.any(|it| {
+                (raft.first_index()..=raft.committed()).contains(&it.next) && self.log_bytes_from(it.next) > overhead
+            })
+        {
+            self.start_scan(CutPolicy::Limits, effects);
+        }
+    }
+
     /// Compacts the log past a follower's `next` index if the region is much smaller than its `backlog`, so that it
     /// gets a snapshot. Returns whether that was proposed.
     pub(super) fn skip_log_if_cheaper(&mut self, next: u64, backlog: u64) -> bool {
-        let fixed_cost = self.context.config.log_gc_size_limit / 16;
-        let is_cheaper = self.size_bound().is_some_and(|(bytes, _)| backlog > 2 * bytes + fixed_cost);
+        let is_cheaper = self.size_bound().is_some_and(|(bytes, _)| backlog > 2 * bytes + self.snapshot_overhead());
         let is_proposed = is_cheaper
             && self.is_leader()
             // A full store accepts no snapshot.
@@ -39,22 +60,26 @@ impl<E: Engine> Peer<E> {
         for follower in &mut followers {
             let Some(progress) = self.node.raft.tracker().get(follower.id) else { continue };
             let is_sending = progress.state == ProgressState::Snapshot;
-            let needs = !is_sending && progress.next < self.node.raft.first_index();
-            if needs && generation.is_running() {
+            let needs = !is_sending
+                && progress.next < self.node.raft.first_index()
+                && (progress.recent_active || self.is_on_live_store(follower.id));
+            if generation.is_running() {
                 follower.generated_at = now;
             }
             // Raft sends a finished snapshot at the follower's next response, which may never come.
-            let is_prepared = needs && !generation.is_wanted() && now < follower.generated_at + MIN_PATIENCE;
-            if !is_sending && !is_prepared {
-                follower.snapshot.set(0);
-            }
+            let is_prepared =
+                generation.is_running() || generation.is_ready() && now < follower.generated_at + MIN_PATIENCE;
             let (limit, size) = (config.split.split_bytes.saturating_mul(FULL_REGIONS), self.size_bound());
-            if needs && generation.is_wanted() && follower.budget.used(Resource::Snapshots) < limit {
-                // A region of unknown size counts as a quarter of a full one.
-                let bytes = size.map_or(config.split.split_bytes / 4, |(bytes, _)| bytes);
-                follower.snapshot.set(bytes.max(limit / MAX_SNAPSHOTS));
+            // Regions without a quorum must not wait for rebalancing, so they have a share of their own.
+            let has_room =
+                || follower.budget.used(Resource::Snapshots) / (1 + u64::from(self.quorum_needs(follower))) < limit;
+            let begins = needs && generation.is_wanted() && has_room();
+            if begins {
                 (follower.generated_at, is_granted) = (now, true);
             }
+            // A region of unknown size counts as a quarter of a full one.
+            let bytes = size.map_or(config.split.split_bytes / 4, |(bytes, _)| bytes).max(limit / MAX_SNAPSHOTS);
+            follower.snapshot.set(if begins || is_sending || needs && is_prepared { bytes } else { 0 });
             if is_sending && size.is_some_and(|(bytes, _)| bytes > config.max_message_bytes) {
                 self.mark_lagging(follower);
             }

@@ -62,6 +62,8 @@ pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
 /// The core has handled a tick. The `missed` ones count towards hibernation, because only that relieves a store whose
 /// regions were all woken.
 pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
+    #[cfg(not(core_only))]
+    peer.measure_for_catch_up(effects);
     peer.maybe_hibernate(missed, effects);
 }
 

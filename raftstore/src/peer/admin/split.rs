@@ -165,7 +165,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts a scan of the region, unless one is running.
-    fn start_scan(&mut self, policy: CutPolicy, effects: &mut Effects<E>) {
+    pub(crate) fn start_scan(&mut self, policy: CutPolicy, effects: &mut Effects<E>) {
         if self.splits.size.is_scanning() {
             return;
         }
