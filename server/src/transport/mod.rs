@@ -10,6 +10,7 @@
 mod connection;
 #[cfg(test)]
 mod dispatch_tests;
+mod lanes;
 mod queue;
 
 #[cfg(test)]
@@ -31,7 +32,7 @@ use crate::stop::{self, StopSignal, StopTrigger};
 use connection::Connection;
 pub use connection::Dialer;
 pub(crate) use connection::{channel, connect, store_endpoint};
-pub(crate) use queue::QUEUE_BYTES;
+pub(crate) use lanes::QUEUE_BYTES;
 use queue::SendQueue;
 
 /// Stores that are written to at a time. Messages are answered whichever store they claim to come from, and each of those takes a queue and a task.

@@ -7,7 +7,6 @@
 //! A frame that the other store does not take ends the stream, and all that is in it is lost. So a large message leaves alone, and
 //! one that no frame can carry does not get in.
 
-use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -18,14 +17,10 @@ use proto::tikvpb::BatchRaftMessage;
 use tokio::sync::Notify;
 use tokio_stream::Stream;
 
-/// Most messages in a frame.
-const FRAME_MESSAGES: usize = 256;
-/// Most bytes of messages in a frame. One message may be larger on its own.
-const FRAME_BYTES: usize = 1 << 20;
+use super::lanes::Lanes;
+
 /// What a frame needs beside its only message, generously.
 const FRAMING: usize = 16;
-/// Bytes that may wait for one store, whatever their number.
-pub const QUEUE_BYTES: usize = 64 << 20;
 
 /// Messages that wait for one store.
 pub struct SendQueue {
@@ -38,8 +33,7 @@ pub struct SendQueue {
 }
 
 struct State {
-    messages: VecDeque<(usize, RaftMessage)>,
-    bytes: usize,
+    messages: Lanes,
     /// The connection is known to be down: messages are refused at once instead of growing old.
     down: bool,
     /// Number of the stream that may read. Older ones, whose connection broke, end.
@@ -48,9 +42,9 @@ struct State {
 }
 
 impl SendQueue {
-    /// An empty queue for at most `capacity` messages, and frames of at most `max_frame` bytes.
+    /// An empty queue for `capacity` appends and as many other messages, and frames of at most `max_frame` bytes.
     pub fn new(capacity: usize, max_frame: usize) -> Arc<Self> {
-        let state = State { messages: VecDeque::new(), bytes: 0, down: false, generation: 0, waker: None };
+        let state = State { messages: Lanes::default(), down: false, generation: 0, waker: None };
         Arc::new(Self { state: Mutex::new(state), capacity, max_message: max_frame - FRAMING, unread: Notify::new() })
     }
 
@@ -66,24 +60,14 @@ impl SendQueue {
         if state.down {
             return 0;
         }
-        let (mut taken, mut too_large) = (0, 0);
-        for message in messages.iter_mut() {
+        let mut too_large = 0;
+        messages.retain_mut(|message| {
             let size = message.encoded_len();
-            if size > self.max_message {
-                taken += 1;
-                too_large += 1;
-                continue;
-            }
-            if state.messages.len() >= self.capacity || state.bytes + size > QUEUE_BYTES {
-                break;
-            }
-            state.bytes += size;
-            state.messages.push_back((size, std::mem::take(message)));
-            taken += 1;
-        }
+            too_large += usize::from(size > self.max_message);
+            size <= self.max_message && !state.messages.push(message, size, self.capacity)
+        });
         let waker = state.waker.take();
         drop(state);
-        messages.drain(..taken);
         match waker {
             Some(waker) => waker.wake(),
             None => self.unread.notify_one(),
@@ -110,7 +94,6 @@ impl SendQueue {
         let mut state = self.lock();
         state.down = true;
         state.generation += 1;
-        state.bytes = 0;
         let waiting = std::mem::take(&mut state.messages);
         let stale = state.waker.take();
         drop(state);
@@ -123,7 +106,7 @@ impl SendQueue {
     /// Takes messages again. Returns when there is one: before that nobody needs a connection.
     pub async fn open(&self) {
         self.lock().down = false;
-        while self.lock().messages.is_empty() {
+        while self.lock().messages.len() == 0 {
             self.unread.notified().await;
         }
     }
@@ -166,24 +149,14 @@ impl Stream for FrameStream {
         if state.generation != self.generation {
             return Poll::Ready(None);
         }
-        if state.messages.is_empty() {
+        if state.messages.len() == 0 {
             match &mut state.waker {
                 Some(waker) => waker.clone_from(cx.waker()),
                 none => *none = Some(cx.waker().clone()),
             }
             return Poll::Pending;
         }
-        let mut frame = Vec::with_capacity(state.messages.len().min(FRAME_MESSAGES));
-        let mut bytes = 0;
-        while let Some((next, _)) = state.messages.front()
-            && frame.len() < FRAME_MESSAGES
-            && (frame.is_empty() || bytes + next <= FRAME_BYTES)
-        {
-            let Some((size, message)) = state.messages.pop_front() else { break };
-            bytes += size;
-            frame.push(message);
-        }
-        state.bytes -= bytes;
+        let frame = state.messages.pop_frame();
         drop(state);
         self.count(frame.len());
         Poll::Ready(Some(BatchRaftMessage { msgs: frame, ..Default::default() }))
@@ -193,6 +166,7 @@ impl Stream for FrameStream {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::lanes::{FRAME_BYTES, FRAME_MESSAGES};
 
     const MAX_FRAME: usize = 4 << 20;
 
@@ -217,7 +191,7 @@ mod tests {
             seen.extend(frame);
         }
         assert_eq!(seen, (0..600).collect::<Vec<_>>());
-        assert_eq!(queue.lock().bytes, 0);
+        assert_eq!(queue.lock().messages.len(), 0);
     }
 
     #[test]
