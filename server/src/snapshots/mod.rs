@@ -43,8 +43,12 @@ const PIECE: usize = 64 << 10;
 const PIECES_AHEAD: usize = 16;
 /// A stream that needs so long for a piece is given up: it has a place that others wait for.
 const STALLED: Duration = Duration::from_secs(30);
-/// A snapshot waits so long for its turn to be sent; raft asks again later.
+/// How long a snapshot waits for a slot, at the sender and again at the receiver. Raft retries later.
 const TURN: Duration = Duration::from_secs(60);
+/// The incoming streams that may wait for each slot. Each holds one flow-control window of data.
+const WAITING_PER_SLOT: usize = 4;
+/// The pause after a rejection. Raft retries at its next heartbeat, and each attempt wastes a window of data.
+const REJECTION_BACKOFF: Duration = Duration::from_secs(1);
 /// A sender aborts if the network takes no piece for this long. It includes the time in which the buffers drain.
 const SEND_STALLED: Duration = Duration::from_secs(90);
 
@@ -89,6 +93,8 @@ struct Shared {
     store: SnapshotStore,
     sending: Lane,
     receiving: Lane,
+    /// Limits the incoming streams that wait for a slot.
+    waiting: Semaphore,
     progress: Mutex<Progress>,
     max_message_size: usize,
     log: Logger,
@@ -105,9 +111,8 @@ impl SnapshotTraffic {
     ) -> Self {
         let lane = |name| Lane::new(name, config, metrics);
         let (sending, receiving) = (lane("sent"), lane("received"));
-        Self {
-            shared: Arc::new(Shared { store, sending, receiving, progress: Mutex::default(), max_message_size, log }),
-        }
+        let (waiting, progress) = (Semaphore::new(WAITING_PER_SLOT * config.snapshot_concurrency), Mutex::default());
+        Self { shared: Arc::new(Shared { store, sending, receiving, waiting, progress, max_message_size, log }) }
     }
 
     /// How many incoming snapshots have advanced since the last call.

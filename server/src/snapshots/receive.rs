@@ -7,11 +7,12 @@ use bytes::Bytes;
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
 use raftstore::snapshot::{ReceivedSnapshot, SnapshotSink};
 use slog::{info, warn};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, Receiver};
 use tonic::Status;
 
 use super::aside::run_aside;
-use super::{PIECE, PIECES_AHEAD, STALLED, SnapshotTraffic};
+use super::{PIECE, PIECES_AHEAD, STALLED, SnapshotTraffic, TURN};
 use crate::service::incoming::Incoming;
 use crate::service::requests::Taken;
 
@@ -73,13 +74,19 @@ impl SnapshotTraffic {
         received.map(|(snapshot, _)| snapshot)
     }
 
+    /// Flow control pauses the sender meanwhile. A rejection would discard the data that it has already sent.
+    async fn wait_for_slot(&self) -> Option<OwnedSemaphorePermit> {
+        let _waiting = self.shared.waiting.try_acquire().ok()?;
+        tokio::time::timeout(TURN, self.shared.receiving.slots.clone().acquire_owned()).await.ok()?.ok()
+    }
+
     async fn try_receive(
         &self,
         message: RaftMessage,
         chunks: &mut Incoming<SnapshotChunk>,
     ) -> Result<(ReceivedSnapshot, u64), Status> {
-        let slot = self.shared.receiving.slots.clone().try_acquire_owned();
-        let slot = slot.map_err(|_| Status::resource_exhausted("too many snapshots are being received"))?;
+        let slot = self.wait_for_slot().await;
+        let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are being received"))?;
         let peer_id = message.to_peer.unwrap_or_default().id;
         let sink = self.shared.store.receive(message);
         let sink = sink.map_err(|error| Status::invalid_argument(error.to_string()))?;

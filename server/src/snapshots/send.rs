@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use tonic::Code;
 
 use super::aside::run_aside;
-use super::{PIECE, PIECES_AHEAD, SEND_STALLED, SnapshotTraffic, TURN};
+use super::{PIECE, PIECES_AHEAD, REJECTION_BACKOFF, SEND_STALLED, SnapshotTraffic, TURN};
 use crate::transport::{Dialer, connect};
 
 impl SnapshotTraffic {
@@ -46,7 +46,7 @@ impl SnapshotTraffic {
         // From here on, the files stay until they are read.
         let mut source = self.shared.store.source(id).map_err(|error| error.to_string())?;
         let slot = tokio::time::timeout(TURN, self.shared.sending.slots.acquire()).await;
-        let _slot = slot.map_err(|_| "too many snapshots are being sent")?.map_err(|error| error.to_string())?;
+        let slot = slot.map_err(|_| "too many snapshots are being sent")?.map_err(|error| error.to_string())?;
         let client = connect(dialer, address).await?;
         let (pieces, read) = mpsc::channel(PIECES_AHEAD);
         let reader = run_aside("snapshot-send", move || {
@@ -69,6 +69,8 @@ impl SnapshotTraffic {
         let turned_away = [Code::ResourceExhausted, Code::FailedPrecondition, Code::PermissionDenied];
         if matches!(&answer, Ok(Err(status)) if turned_away.contains(&status.code())) {
             source.put_back();
+            drop(slot);
+            tokio::time::sleep(REJECTION_BACKOFF).await;
         } else {
             // Its files go, and that may take a moment.
             let _ = tokio::task::spawn_blocking(move || drop(source)).await;

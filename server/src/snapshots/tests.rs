@@ -193,21 +193,27 @@ async fn until_receiving(end: &End, config: &RaftstoreConfig, count: usize) {
 }
 
 #[tokio::test]
-async fn streams_that_come_too_many_are_refused() {
-    let config = RaftstoreConfig { snapshot_concurrency: 2, ..Default::default() };
+async fn surplus_streams_wait_for_a_slot_up_to_a_limit() {
+    let config = RaftstoreConfig { snapshot_concurrency: 1, ..Default::default() };
     let (from, to) = (end(&config), end(&config));
     let (addr, mut inbox, _trigger) = serve(&to).await;
-    let message = make(&from, 2);
-    let (first, second) = (begin(addr, message.clone()).await, begin(addr, message.clone()).await);
-    until_receiving(&to, &config, 2).await;
-    let third = begin(addr, message.clone()).await.await.unwrap().unwrap_err();
-    assert_eq!(third.code(), Code::ResourceExhausted, "{third}");
+    let (message, waiting) = (make(&from, 2), &to.traffic.shared.waiting);
+    let first = begin(addr, message.clone()).await;
+    until_receiving(&to, &config, 1).await;
+
+    let others = waiting.try_acquire_many(WAITING_PER_SLOT as u32).unwrap();
+    let rejected = begin(addr, message.clone()).await.await.unwrap().unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
     assert!(!from.traffic.send(SENDER, &addr.to_string(), message.clone()).await);
     assert!(from.store.offered(ID).is_some(), "it need not be made again");
+    drop(others);
+
+    let second = tokio::spawn(async move { from.traffic.send(SENDER, &addr.to_string(), message).await });
+    while waiting.available_permits() == WAITING_PER_SLOT && !second.is_finished() {
+        tokio::task::yield_now().await;
+    }
     first.abort();
-    second.abort();
-    until_receiving(&to, &config, 0).await;
-    assert!(from.traffic.send(SENDER, &addr.to_string(), message).await);
+    assert!(second.await.unwrap(), "its first attempt must succeed");
     assert!(is_whole(&to, &inbox.recv().await.unwrap()));
 }
 
