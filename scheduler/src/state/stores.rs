@@ -35,6 +35,8 @@ pub struct StoreInfo {
     pub stats: Option<StoreStats>,
     /// When the last heartbeat came, in milliseconds since 1970.
     pub last_heartbeat_ms: Option<u64>,
+    /// Its last heartbeat said so, or it has restarted since.
+    pub(super) is_catching_up: bool,
     /// It has announced a graceful shutdown.
     has_stopped: bool,
     /// Another store has been started at its address.
@@ -60,6 +62,7 @@ impl StoreInfo {
             meta,
             stats,
             last_heartbeat_ms,
+            is_catching_up: false,
             has_stopped: false,
             has_moved: false,
             is_moving: false,
@@ -352,7 +355,10 @@ impl StoreRegistry {
 
     pub(crate) fn put(&mut self, meta: Store) {
         match self.stores.get_mut(&meta.id) {
-            Some(known) => known.meta = meta,
+            Some(known) => {
+                known.is_catching_up |= known.meta.start_timestamp != meta.start_timestamp;
+                known.meta = meta;
+            }
             None => _ = self.stores.insert(meta.id, StoreInfo::new(meta)),
         }
     }
@@ -367,6 +373,7 @@ impl StoreRegistry {
             (store.last_heartbeat_ms, store.has_stopped) = (Some(now_ms), stats.is_stopping);
             (store.silent_ms, store.missed_transfer, store.is_moving) = (0, false, false);
             store.transfer_backoff = store.transfer_backoff.saturating_sub(1);
+            store.is_catching_up = stats.is_apply_busy;
             store.stats = Some(without_lists(stats));
         }
         Ok(())

@@ -1,12 +1,12 @@
 //! Who leads what: as people want it, and as the traffic wants it.
 
 use proto::healthpb::{DiskCondition, StoreHealth};
-use proto::metapb::Leadership;
+use proto::metapb::{Leadership, Store};
 use proto::pdpb::TimeInterval;
 use scheduler::ext::health::{Kind, Subject};
 use scheduler::state::{Decision, OperatorKind};
 
-use crate::obedient::Park;
+use crate::obedient::{Park, store};
 
 fn led(park: &Park) -> Vec<usize> {
     park.loads().values().map(|load| load.1).collect()
@@ -94,6 +94,34 @@ fn a_very_slow_disk_among_others_like_it_is_named_and_still_gets_leaders() {
     let problems = Vec::from_iter(park.cluster.problems().into_iter().map(|problem| (problem.kind, problem.subject)));
     assert_eq!(problems, [(Kind::SlowDisk, Subject::Store(4))]);
     assert!(led(&park)[3] > 0);
+}
+
+#[test]
+fn a_store_gets_no_leaders_from_its_restart_until_it_has_caught_up() {
+    let mut park = Park::new(3, 3, &vec![vec![1, 2, 3]; 12]).on();
+    park.cluster.start_store(&Store { start_timestamp: 7, ..store(3) }, park.now_ms).unwrap();
+    park.look();
+    park.catching_up.insert(3);
+    park.settle();
+    assert_eq!(led(&park), [6, 6, 0]);
+    assert!(park.cluster.explain_store(3).unwrap().contains("is catching up"));
+    park.catching_up.clear();
+    park.settle();
+    assert_eq!(led(&park), [4, 4, 4]);
+}
+
+#[test]
+fn a_store_that_is_catching_up_leads_on_request_or_as_a_last_resort() {
+    let mut park = Park::new(3, 3, &vec![vec![1, 2]; 12]).on();
+    park.catching_up.insert(3);
+    park.settle();
+    park.check_complete();
+    park.cluster.add_operator(1, OperatorKind::TransferLeader { store_id: 3 }, park.now_ms).unwrap();
+    for (evicted, expected) in [(1, [0, 11, 1]), (2, [0, 0, 12])] {
+        park.cluster.change_store(evicted, &[], Some(Leadership::Evicted)).unwrap();
+        park.settle();
+        assert_eq!(led(&park), expected);
+    }
 }
 
 /// Keys written a second, in each region; they are reported with the next round.

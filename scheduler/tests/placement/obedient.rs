@@ -61,6 +61,7 @@ pub struct Park {
     pub is_strict: bool,
     /// Stores whose disks are full.
     pub full: BTreeSet<u64>,
+    pub catching_up: BTreeSet<u64>,
     /// All that was decided.
     pub decisions: Vec<Decision>,
 }
@@ -78,9 +79,8 @@ impl Park {
         cluster.bootstrap(&store(1), regions.clone()).unwrap();
         let regions = regions.iter().map(|region| (region.id, report(region, 10))).collect();
         let alive = (1..=stores).collect();
-        let (now_ms, decisions) = (1_000_000, Vec::new());
-        let mut park =
-            Self { cluster, disk, regions, alive, now_ms, is_strict: true, full: BTreeSet::new(), decisions };
+        let (now_ms, decisions, full, catching_up) = (1_000_000, Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut park = Self { cluster, disk, regions, alive, now_ms, is_strict: true, full, catching_up, decisions };
         park.round();
         park
     }
@@ -145,6 +145,7 @@ impl Park {
         let region_count = self.regions.values().filter(has_peer).count() as u32;
         let available = if self.full.contains(&store_id) { 0 } else { 100 * GIBIBYTE };
         let stats = StoreStats { store_id, region_count, capacity: 200 * GIBIBYTE, available, ..Default::default() };
+        let stats = StoreStats { is_apply_busy: self.catching_up.contains(&store_id), ..stats };
         self.cluster.store_heartbeat(stats, self.now_ms).is_ok()
     }
 

@@ -39,12 +39,19 @@ const MISSED_TRANSFER: Veto = Veto {
 };
 /// It has sent a heartbeat since, so it is alive.
 const TRANSFER_BACKOFF: Veto = Veto { fitness: Fitness::Fit, ..MISSED_TRANSFER };
+const CATCHING_UP: Veto = Veto {
+    reason: "is catching up",
+    remedy: "wait, or check its network and disk if this lasts",
+    fitness: Fitness::Fit,
+    transfer_error: None,
+};
 
 impl<E: Engine> Cluster<E> {
     /// The strongest veto against a store.
     pub(crate) fn veto(&self, store: &StoreInfo) -> Option<&'static Veto> {
         hooks::store_veto(self, store.meta.id)
             .or(store.has_missed_transfer().then_some(&MISSED_TRANSFER))
+            .or(store.is_catching_up.then_some(&CATCHING_UP))
             .or(store.is_in_transfer_backoff().then_some(&TRANSFER_BACKOFF))
     }
 }
