@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proto::metapb::Region;
 use proto::pdpb::RegionHeartbeatResponse;
 use proto::raft_cmdpb::AdminRequest;
-use proto::raft_serverpb::RegionLocalState;
+use proto::raft_serverpb::{RaftMessage, RegionLocalState};
 use raftstore::snapshot::SnapshotDir;
 
 use crate::faults::FaultPlan;
@@ -57,6 +57,18 @@ pub(crate) fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(),
 
 pub(crate) fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
     false
+}
+
+pub(crate) fn transmit_message(sim: &mut Simulation, from: u64, to: u64, message: &RaftMessage) -> u64 {
+    0
+}
+
+pub(crate) fn transmit_chunk(sim: &mut Simulation, to: u64, bytes: u64) -> Option<u64> {
+    None
+}
+
+pub(crate) fn chunk_bytes(receiver: &SimStore) -> usize {
+    0
 }
 
 pub(crate) fn is_absent(sim: &Simulation, store: u64) -> bool {

@@ -8,10 +8,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message;
 use proto::metapb::Region;
 use proto::pdpb::RegionHeartbeatResponse;
 use proto::raft_cmdpb::AdminRequest;
-use proto::raft_serverpb::RegionLocalState;
+use proto::raft_serverpb::{RaftMessage, RegionLocalState};
 use raftstore::snapshot::SnapshotDir;
 
 use super::key_shapes::KeyShapes;
@@ -65,6 +66,7 @@ pub(crate) fn command_line(settings: &Settings) -> CommandLine {
 
 /// Gives a new store its identity and its first peers, unless [`around_start`] is to do that.
 pub(crate) fn bootstrap_store(sim: &Simulation, store: &mut SimStore, regions: &[Region]) -> raftstore::Result<()> {
+    store.ext.is_paced = sim.settings.ext.pacing.unwrap_or(!sim.settings.scripted);
     let watch = sim.settings.ext.watch.as_ref().filter(|watch| watch.store() == store.id);
     match watch {
         Some(watch) => crash_points::watch_store(watch, store, regions),
@@ -110,6 +112,7 @@ pub(crate) fn on_applied(store: &SimStore, region: &Region, applied: u64) {
 /// Called after every event.
 pub(crate) fn after_event(sim: &mut Simulation) {
     sim.schedule_tasks();
+    sim.schedule_log_readers();
     if let Some(watch) = &sim.settings.ext.watch {
         watch.next_event();
         sim.strike_down();
@@ -126,6 +129,21 @@ pub(crate) fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(),
 /// Whether a link to the scheduler or to the clients is cut. Links between stores belong to the network.
 pub(crate) fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
     sim.is_cut(from, to)
+}
+
+/// The microseconds for which a message waits for bandwidth.
+pub(crate) fn transmit_message(sim: &mut Simulation, from: u64, to: u64, message: &RaftMessage) -> u64 {
+    if sim.network.is_cut(from, to) { 0 } else { sim.occupy_link(to, || message.encoded_len() as u64).unwrap_or(0) }
+}
+
+/// The microseconds that a chunk of a snapshot takes, if its link is limited.
+pub(crate) fn transmit_chunk(sim: &mut Simulation, to: u64, bytes: u64) -> Option<u64> {
+    sim.occupy_link(to, || bytes)
+}
+
+/// The least size of a chunk for this receiver. A limited link carries it in 10 ms.
+pub(crate) fn chunk_bytes(receiver: &SimStore) -> usize {
+    receiver.ext.link.as_ref().map_or(0, |link| link.bytes_per_second as usize / 100)
 }
 
 /// Whether a store must neither restart nor get new peers yet.

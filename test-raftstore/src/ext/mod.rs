@@ -7,6 +7,7 @@
 //! | Extension | What it adds | Runs in |
 //! |---|---|---|
 //! | [`admin_errors`] | stores of other clusters, copied stores, old backups | the seeds that draw them |
+//! | `catch_up` | the log reader, and links of limited bandwidth | all seeds; the links in `--all` |
 //! | `feeds` | a subscriber that checks the stream of writes | half of the seeds |
 //! | `key_shapes` | raw keys with long prefixes, keyspace assignments | one seed in eight |
 //! | `merges` | region merges | `--merges` |
@@ -20,6 +21,7 @@
 
 pub mod admin_errors;
 mod auto_schedule;
+pub(crate) mod catch_up;
 pub mod crash_points;
 mod damage;
 mod feeds;
@@ -55,6 +57,7 @@ pub(crate) struct Extensions {
     /// Decides which regions `feeds` follows.
     following: Option<SeededRng>,
     key_shapes: Option<key_shapes::KeyShapes>,
+    log_reads: SeededRng,
     merges: merges::Merges,
     transactions: Transactions,
     placement: auto_schedule::Placement,
@@ -78,6 +81,7 @@ impl Extensions {
             admin_errors: admin_errors::AdminErrors::new(seed),
             following: in_half_of_the_seeds(seed, settings, "following"),
             key_shapes: None,
+            log_reads: SeededRng::stream(seed, "log reads"),
             merges: merges::Merges::new(seed),
             transactions: match settings.ext.combined {
                 true => Transactions::for_combined(seed, scheduler, clock),
@@ -102,11 +106,19 @@ pub(crate) struct StoreState {
     kept: damage::Kept,
     /// Whether the administrator lets it continue without its log, at every start.
     is_loss_accepted: bool,
+    /// Whether it runs a log reader.
+    is_paced: bool,
+    link: Option<catch_up::Link>,
 }
 
 /// An event that an extension has scheduled for itself.
 pub(crate) enum ExtEvent {
     Transaction(TransactionEvent),
+    /// A store's log reader gets a round.
+    ReadLog {
+        store: u64,
+        incarnation: u64,
+    },
     /// A process that should not be running ticks.
     Outsider {
         number: u64,
@@ -140,6 +152,7 @@ impl ExtEvent {
     pub(crate) fn handle(self, sim: &mut Simulation) -> Result<(), Broken> {
         match self {
             Self::Transaction(event) => sim.on_transaction(event),
+            Self::ReadLog { store, incarnation } => sim.on_read_log(store, incarnation),
             Self::Outsider { number } => sim.on_outsider(number),
             Self::FromOutside { sender, message } => sim.on_message_from_outside(sender, *message),
             Self::SchedulerStarts => sim.on_scheduler_starts(),

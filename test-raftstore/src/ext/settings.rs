@@ -20,6 +20,8 @@ pub struct ExtSettings {
     pub majority_loss: bool,
     /// Whether the administrator also merges regions.
     pub merges: bool,
+    /// Whether the stores pace lagging followers. By default they do, except in a scripted run.
+    pub pacing: Option<bool>,
     /// Numbers one store's disk operations, and cuts its power at a given number.
     pub watch: Option<Watch>,
     /// Whether the workloads of the combined campaign replace the administrator and the transactional clients.

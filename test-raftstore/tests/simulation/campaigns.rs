@@ -47,26 +47,31 @@ fn exact_splits_and_assignments_happen_under_faults() {
 
 #[test]
 fn seeds_that_found_bugs_are_clean() {
+    // Pacing changes what a seed does, and some were found without it.
+    let replay = |seed: u64, settings: Settings| {
+        run_clean(seed..seed + 1, &settings);
+        run_clean(seed..seed + 1, &settings.with(|it| it.ext.pacing = Some(false)));
+    };
     // A store that failed one leader transfer was treated as dead, so its learner was never promoted.
-    run_clean(64..65, &Settings::three_stores("three-stores"));
+    replay(64, Settings::three_stores("three-stores"));
     // Repeated leader transfers to a store that had just died blocked all writes.
-    run_clean(302..303, &Settings::auto_schedule());
+    replay(302, Settings::auto_schedule());
     // A store just above the mean gave a replica away, and got one back from a fuller store.
-    run_clean(201_109..201_110, &Settings::auto_schedule());
+    replay(201_109, Settings::auto_schedule());
     // While moves to the lightest stores were delayed, a store above the mean got back a replica that it had given
     // away.
-    run_clean(11..12, &Settings::auto_schedule());
+    replay(11, Settings::auto_schedule());
     // A store stopped after answering all its clients, with a log compaction still in progress.
-    run_clean(1_162..1_163, &Settings::campaign());
+    replay(1_162, Settings::campaign());
     // A store that failed one leader transfer never got another, so the leader could not be demoted.
-    run_clean(10_028..10_029, &Settings::transactions());
+    replay(10_028, Settings::transactions());
     // A tombstone raised the term of a member with a short election timeout at every pre-vote, so nobody was elected.
-    run_clean(90..91, &Settings::campaign());
+    replay(90, Settings::campaign());
     // A region split at the empty key during a flashback, and its first part stayed closed.
-    run_clean(302_481..302_482, &Settings::transactions());
-    run_clean(304_631..304_632, &Settings::transactions());
+    replay(302_481, Settings::transactions());
+    replay(304_631, Settings::transactions());
     // A large region split once per check, and the simulator's deadline did not allow for that.
-    run_clean(310_696..310_697, &Settings::transactions());
+    replay(310_696, Settings::transactions());
 }
 
 #[test]

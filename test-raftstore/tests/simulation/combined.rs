@@ -42,7 +42,9 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (1_604_334, "so may a disk that was hung"),
     ];
     for (seed, expected) in regressions {
-        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));
+        for mut simulation in [swarm::simulation(seed), swarm::unpaced_simulation(seed)] {
+            simulation.run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the cluster simulator, by topic, and the settings that they share.
 
 mod campaigns;
+mod catch_up;
 mod combined;
 mod injected_bugs;
 mod merges;

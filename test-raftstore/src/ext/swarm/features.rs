@@ -64,6 +64,7 @@ features! {
     SlowDisks "slow-disk" 350,
     StalledDisks "stalled-disk" 200,
     Latency "latency" 300,
+    Bandwidth "bandwidth" 300,
     FailingDisks "failing-disk" 300,
     FullDisks "full-disk" 300,
     AdminErrors "admin-error" 300,

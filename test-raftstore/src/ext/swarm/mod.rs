@@ -56,6 +56,13 @@ pub fn simulation(seed: u64) -> Simulation {
     simulation
 }
 
+/// The simulation of a seed without log readers and limited links, for the regression seeds that predate them.
+pub fn unpaced_simulation(seed: u64) -> Simulation {
+    let mut simulation = simulation(seed);
+    simulation.stores.values_mut().for_each(|store| store.ext.is_paced = false);
+    simulation
+}
+
 /// Like [`run`](crate::sim::campaign::run), for this campaign. Returns the pairs that overlapped.
 ///
 /// # Errors

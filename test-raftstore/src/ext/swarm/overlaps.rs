@@ -68,6 +68,7 @@ impl Overlaps {
             (Feature::SlowDisks, any(&|store| (HEALTHY_SYNC + 1..=MAX_SLOW_DISK_SYNC).contains(&store.sync_micros))),
             (Feature::StalledDisks, any(&|store| store.running.iter().any(|it| it.threads.stalled.contains(&true)))),
             (Feature::Latency, any(&|store| sim.network.delay(store.id) > 0 || store.sync_micros > MAX_SLOW_DISK_SYNC)),
+            (Feature::Bandwidth, any(&|store| store.ext.link.is_some())),
             (Feature::FailingDisks, any(&has_failed)),
             (Feature::FullDisks, any(&|store| store.ext.free_bytes.is_some())),
             (Feature::AdminErrors, any(&|store| sim.ext.admin_errors.involve(store.id))),

@@ -15,6 +15,7 @@ use crate::network::Fate;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::{Event, Queued};
 use crate::sim::finish::RunPhase;
+use crate::sim::hooks;
 use crate::trace::Field;
 
 /// Bytes of a piece of a snapshot.
@@ -134,11 +135,13 @@ impl Simulation {
             drop(sink.finish());
             return Ok(());
         }
+        let missing = transfer.missing;
         let moved = self.send_chunk(&mut transfer);
         let (from, to, region) = (transfer.from, transfer.to, transfer.message.region_id);
         if matches!(moved, Ok(None)) {
+            let next = hooks::transmit_chunk(self, to, missing - transfer.missing);
+            let next = next.unwrap_or_else(|| self.rng.within(50..=30_000));
             self.transfers.running.insert(number, transfer);
-            let next = self.rng.within(50..=30_000);
             self.push_in(next, Event::Transfer { transfer: number });
             return Ok(());
         }
@@ -182,7 +185,8 @@ impl Simulation {
             return Err("the connection broke".to_owned());
         }
         let ends = fault == TransferFault::EndsAt(transfer.chunks);
-        if let Some(chunk) = if ends { None } else { source.next_chunk(CHUNK_BYTES).map_err(text)? } {
+        let bytes = hooks::chunk_bytes(receiver).max(CHUNK_BYTES);
+        if let Some(chunk) = if ends { None } else { source.next_chunk(bytes).map_err(text)? } {
             let mut chunk = chunk.to_vec();
             chunk[0] ^= u8::from(fault == TransferFault::ChangesAt(transfer.chunks));
             transfer.chunks += 1;

@@ -74,6 +74,8 @@ pub struct Running {
     pub failing: bool,
     /// The reads that wait at its peers.
     pub(crate) reads: WaitingReads,
+    #[cfg(not(core_only))]
+    pub(crate) log_reader: Option<crate::ext::catch_up::ReaderThread>,
 }
 
 /// The error is the id of the violated invariant, and the details.
@@ -190,6 +192,8 @@ impl SimStore {
             Ok((parts, snapshots))
         })?;
         self.incarnation += 1;
+        #[cfg(not(core_only))]
+        let log_reader = self.ext.attach_log_reader(&parts);
         let pollers = Pollers::new(std::mem::take(&mut parts.pollers), self.id, self.engines.clone());
         // Without a log writer, a poll waits for the disk, so it never runs on another stage's thread.
         if self.lends_pollers && layout.log_writer {
@@ -201,7 +205,18 @@ impl SimStore {
             parts.router.leases().start_with(clock.clone(), config, Duration::from_micros(self.configured_tick()));
         }
         let (handed_over, reads) = (HandedOver::default(), WaitingReads::default());
-        let running = Running { parts, snapshots, threads, pollers, stream, handed_over, failing: false, reads };
+        let running = Running {
+            parts,
+            snapshots,
+            threads,
+            pollers,
+            stream,
+            handed_over,
+            failing: false,
+            reads,
+            #[cfg(not(core_only))]
+            log_reader,
+        };
         self.running = Some(running);
         Ok(())
     }

@@ -8,6 +8,7 @@ use raftstore::entry;
 use crate::network::Fate;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::{Event, Queued};
+use crate::sim::hooks;
 use crate::sim::settings::InjectedBug;
 use crate::verdict::FailureKind;
 
@@ -30,7 +31,7 @@ impl Simulation {
             details: format!("store {from} region {region}: sent {} with an invalid entry: {what}", kind.as_str_name()),
         })?;
         self.invariants.hear(region, &Said::with(from_peer.id, inner))?;
-        let fate = self.network.send(self.clock.now(), from, to);
+        let fate = self.transmit(from, to, &message);
         let mut fields = vec![
             ("to", to.into()),
             ("type", kind.as_str_name().into()),
@@ -61,6 +62,11 @@ impl Simulation {
         Ok(())
     }
 
+    fn transmit(&mut self, from: u64, to: u64, message: &RaftMessage) -> Fate {
+        let departure = self.clock.now() + hooks::transmit_message(self, from, to, message);
+        self.network.send(departure, from, to)
+    }
+
     /// A message that is not raft's: a tombstone, or a question.
     fn send_without_content(&mut self, from: u64, message: RaftMessage) {
         let to = message.to_peer.map_or(0, |peer| peer.store_id);
@@ -71,7 +77,7 @@ impl Simulation {
         };
         let fields = vec![("to", to.into()), ("type", kind.into())];
         let cause = self.trace.record(self.current, "send", from, message.region_id, fields);
-        if let Fate::Arrives(arrivals) = self.network.send(self.clock.now(), from, to) {
+        if let Fate::Arrives(arrivals) = self.transmit(from, to, &message) {
             for at in arrivals {
                 let event = Event::Deliver { from, to, message: Box::new(message.clone()) };
                 self.queue.push(at, Queued { cause, event });

@@ -1,7 +1,7 @@
 // Events in words, and which of them say something.
 
 const BEATS = new Set(['MsgHeartbeat', 'MsgHeartbeatResponse', 'MsgStoreAlive']);
-const ROUNDS = new Set(['tick', 'poll', 'lent poll', 'end of poll', 'persist', 'apply', 'work', 'read together', 'mail', 'mail arrives']);
+const ROUNDS = new Set(['tick', 'poll', 'lent poll', 'end of poll', 'persist', 'apply', 'work', 'read log', 'read together', 'mail', 'mail arrives']);
 const FAULTS = new Set(['drop', 'crash', 'fault', 'fatal', 'no start', 'stopping', 'second start', 'another scheduler', 'scheduler starts', 'deliver from outside']);
 
 /** The message that an arrival is about. */
@@ -69,6 +69,7 @@ const TELL = {
   fault: one => one.how ?? one.what,
   tick: () => 'ticks',
   poll: () => 'the poller runs the peer',
+  'read log': () => 'the log reader serves lagging followers',
   'lent poll': () => 'the thread that delivered a message runs the peer',
   'end of poll': () => 'the poller persists its batch',
   persist: one => `persists ${many(one.tasks, 'Raft log write')}`,

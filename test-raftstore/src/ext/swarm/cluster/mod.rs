@@ -1,5 +1,6 @@
 //! The workloads that act on stores and the scheduler directly, instead of through a client.
 
+mod bandwidth;
 mod common_cause;
 mod full_disks;
 mod jobs;
@@ -42,6 +43,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
         all.push(match feature {
             Feature::Splits => Box::new(merges::Splits(run.clone(), pace(feature, 20..=split_millis))),
             Feature::Latency => Box::new(latency::Latency::new(sim, pace(feature, 300..=4_000))),
+            Feature::Bandwidth => Box::new(bandwidth::Bandwidth(pace(feature, 100..=1_500))),
             Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
             Feature::WrongClocks => Box::new(wrong_clocks::WrongClocks::new(run, pace(feature, 100..=1_200))),
             Feature::RegionChecks => Box::new(region_check::RegionChecks::new(run, pace(feature, 10..=150))),
