@@ -131,6 +131,8 @@ pub(crate) struct SharedExtensions {
     pub(super) disks: Disks,
     #[cfg(not(core_only))]
     pub(super) catch_up: super::catch_up::Budgets,
+    #[cfg(not(core_only))]
+    pub(super) catching_up: super::catch_up::CatchingUp,
 }
 
 /// The extensions' part of the [`Router`](crate::Router).
@@ -164,6 +166,7 @@ pub(crate) struct StoreExtensions {
     /// The corrupted regions of the last heartbeat, and the tick at which that list last changed.
     pub(super) corrupted: Vec<u64>,
     pub(super) corrupted_since: u64,
+    pub(super) is_catching_up: bool,
     pub(super) neighbours: Neighbours,
     pub(super) prober: Prober,
 }
@@ -171,6 +174,6 @@ pub(crate) struct StoreExtensions {
 impl StoreExtensions {
     pub(crate) fn new(store_id: u64, config: &Config, living: Arc<LivingStores>) -> Self {
         let neighbours = Neighbours::new(store_id, config, living);
-        Self { corrupted: Vec::new(), corrupted_since: 0, neighbours, prober: Prober::default() }
+        Self { corrupted: Vec::new(), corrupted_since: 0, is_catching_up: false, neighbours, prober: Prober::default() }
     }
 }

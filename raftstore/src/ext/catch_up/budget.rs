@@ -52,7 +52,6 @@ impl Budgets {
     }
 
     /// The stores whose voters have lately needed bulk data from this one.
-    #[allow(dead_code)]
     pub(crate) fn lagging_stores(&self) -> Vec<u64> {
         lock(&self.by_store).iter().filter(|(_, budget)| budget.state().lagging_ticks > 0).map(|(id, _)| *id).collect()
     }

@@ -10,6 +10,7 @@
 //! | `leader.rs` | a leader's requests and charges |
 //! | `snapshots.rs` | when a snapshot replaces entries, and when it is generated |
 //! | `reader.rs` | the stage that grants and reads |
+//! | `status.rs` | which stores are catching up, and so should not lead |
 //! | `terms.rs` | the terms of old entries, without reading them |
 //!
 //! Invariant: only committed, durable entries are read outside the peer, so a late result is still the leader's log.
@@ -18,10 +19,12 @@ mod budget;
 mod leader;
 mod reader;
 mod snapshots;
+mod status;
 mod terms;
 mod window;
 
 pub(crate) use budget::Budgets;
 pub(crate) use leader::Followers;
 pub use reader::LogReader;
+pub(crate) use status::CatchingUp;
 pub(crate) use terms::Terms;

@@ -225,6 +225,7 @@ pub(crate) fn before_transfer<E: Engine>(peer: &mut Peer<E>) {
 }
 
 /// Ranks a transfer's possible target: whether it is still untried, and the health of its store. Higher is better.
-pub(crate) fn successor_rank<E: Engine>(peer: &Peer<E>, id: u64) -> (bool, (bool, Reverse<DiskCondition>)) {
-    (!peer.was_tried(id), (!peer.is_on_cut_off_store(id), Reverse(peer.disk_condition_of(id))))
+pub(crate) fn successor_rank<E: Engine>(peer: &Peer<E>, id: u64) -> (bool, (bool, Reverse<DiskCondition>, bool)) {
+    let disk = Reverse(peer.disk_condition_of(id));
+    (!peer.was_tried(id), (!peer.is_on_cut_off_store(id), disk, !peer.is_on_lagging_store(id)))
 }

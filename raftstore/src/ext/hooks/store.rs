@@ -84,9 +84,12 @@ pub(crate) fn on_store_tick<E: Engine>(
     #[cfg(not(core_only))]
     router.meta().ext.catch_up.tick();
     let is_urgent = store.refresh_corrupted(router);
+    #[cfg(not(core_only))]
+    let is_urgent = store.refresh_catch_up(router) || is_urgent;
     (is_due || is_urgent).then(|| StoreStats {
         damaged_regions_id: store.ext.corrupted.clone(),
         is_busy: router.disk().state() == DiskState::Full,
+        is_apply_busy: store.ext.is_catching_up,
         ..Default::default()
     })
 }
@@ -107,6 +110,8 @@ pub(crate) fn after_store_tick<E: Engine>(
     let contact = store.ext.prober.tick(store.ticks, &*store.scheduler);
     store.ext.neighbours.set_contact(store.store_id, contact, router);
     messages.extend(store.ext.neighbours.tick(store.ticks, router));
+    #[cfg(not(core_only))]
+    store.announce_catch_up(router, messages);
     let frozen = router.meta().lock().merge_sources();
     router.meta().ext.last_tick.publish(frozen);
 }
@@ -124,6 +129,8 @@ pub(crate) fn on_store_message<E: Engine>(
     }
     match message {
         StoreMessage::Raft(message) if is_liveness_ping(&message) => {
+            #[cfg(not(core_only))]
+            store.record_catch_up(router, &message);
             store.ext.neighbours.hear(&message, store.ticks, router)
         }
         StoreMessage::Raft(message) => {

@@ -42,13 +42,19 @@ impl<E: Engine> Peer<E> {
         }
     }
 
+    #[cfg(core_only)]
+    pub(crate) fn is_on_lagging_store(&self, _peer_id: u64) -> bool {
+        false
+    }
+
     /// The best target for a transfer among those `candidates` that have responded recently.
     pub(crate) fn most_responsive<'a>(&self, candidates: impl Iterator<Item = &'a metapb::Peer>) -> Option<u64> {
         let tracker = self.node.raft.tracker();
         let responsive = candidates.filter_map(|peer| {
             let progress = tracker.get(peer.id).filter(|progress| progress.recent_active)?;
+            let is_current = !self.is_on_lagging_store(peer.id);
             // The last term spreads the regions of this store over equally good successors.
-            let rank = (!self.was_tried(peer.id), progress.matched, peer.store_id ^ self.region.id);
+            let rank = (!self.was_tried(peer.id), is_current, progress.matched, peer.store_id ^ self.region.id);
             Some((rank, peer.id))
         });
         responsive.max().map(|(_, to)| to)
