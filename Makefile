@@ -338,14 +338,15 @@ check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum 
 
 #### Benchmark
 
-bench = OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --profile optimized --workspace --bench bench --
+# Cargo runs the program in its own directory, so paths must be absolute.
+bench = $(foreach name,OUT BASELINE TINYKV_PROGRAMS,$(if $($(name)),$(name)="$(call absolute,$($(name)))")) cargo bench --profile optimized --workspace --bench bench --
 
 .PHONY: release-programs
 release-programs: setup-cluster
 	cargo build --release -p server -p scheduler -p tinykv-ctl -p tinykv
 
 .PHONY: bench-etcd
-bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
+bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir BASELINE=dir; OUT=dir for etcd.json)
 	$(bench) etcd
 
 .PHONY: bench-reads
@@ -353,8 +354,16 @@ bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex 
 	$(bench) reads
 
 .PHONY: bench-txn
-bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3; OUT=dir for txn.json)
+bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3 BASELINE=dir; OUT=dir for txn.json)
 	$(bench) txn
+
+.PHONY: bench-faults
+bench-faults: $(benchmarked) setup-go ## compare the longest gap and the p99 with etcd's in a leader's crash, a rolling restart and a member's return (PARTS=crash,restart,return RATE=500 MEGABYTES=1024 REPEATS=3 BASELINE=dir)
+	$(bench) faults
+
+.PHONY: bench-catch-up
+bench-catch-up: $(benchmarked) ## measure a store's return over a limited link, and its cost to other regions and stores (MEGABYTES=240 REGIONS=8; LINK=12 in MiB/s)
+	$(bench) catch-up
 
 .PHONY: bench-chart
 bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)

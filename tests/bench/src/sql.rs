@@ -3,13 +3,11 @@
 //! A million rows of about 100 bytes, compacted and in the cache. The processor time of the thread counts, and the best round of three: what disturbs one
 //! makes it slower, never faster.
 //!
-//! Environment: `ROWS` (1000000), `OUT` (folder for the data while it runs).
+//! Environment: `ROWS` (1000000).
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use comfy_table::{CellAlignment, Table, presets};
 use coprocessor::datum::{Datum, encode_ordered, int_to_ordered};
 use coprocessor::{Dag, row};
 use prost::Message;
@@ -23,6 +21,9 @@ use storage::mvcc::Key;
 use storage::raw::{Limits, Unlimited};
 use storage::txn::TxnStore;
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions, Standalone};
+
+use crate::common::report::{Goal, Report};
+use crate::common::{servers, settings};
 
 /// Rows of a transaction while the table is filled.
 const BATCH: i64 = 1000;
@@ -40,9 +41,8 @@ const NOW: u64 = 1 << 60;
 type Store = TxnStore<Standalone<RocksEngine>>;
 
 pub async fn run() -> Result<(), Box<dyn std::error::Error>> {
-    let rows: i64 = std::env::var("ROWS").as_deref().unwrap_or("1000000").parse()?;
-    let parent = std::env::var_os("OUT").filter(|out| !out.is_empty()).map_or_else(std::env::temp_dir, PathBuf::from);
-    let folder = tempfile::tempdir_in(parent)?;
+    let rows: i64 = settings::variable("ROWS", 1_000_000);
+    let folder = tempfile::tempdir_in(servers::parent())?;
     let engine = RocksEngine::open(folder.path(), RocksOptions { block_cache_bytes: 1 << 30, ..RocksOptions::kv() })?;
     let store = TxnStore::new(Standalone::new(engine.clone()), Limits::default());
     fill(&store, rows).await;
@@ -58,17 +58,14 @@ pub async fn run() -> Result<(), Box<dyn std::error::Error>> {
             *best = (processor_time()? - begin).min(*best);
         }
     }
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S PER CORE"]);
+    let mut report = Report::default();
     let times = plans.iter().map(|(name, _)| *name).zip(best);
     for (name, time) in [("baseline: RocksDB iteration", walk)].into_iter().chain(times) {
-        table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / time.as_secs_f64() / 1e6)]);
+        report.push(name, rows as f64 / time.as_secs_f64() / 1e6, "M rows/s", Goal::None);
     }
-    table.column_mut(1).into_iter().for_each(|column| {
-        column.set_cell_alignment(CellAlignment::Right);
-    });
-    println!("{table}");
-    compare_lookups(&store, rows).await
+    compare_lookups(&mut report, &store, rows).await?;
+    report.finish("sql");
+    Ok(())
 }
 
 /// What no query can do without.
@@ -201,7 +198,7 @@ async fn ask(store: &Store, plan: &Bytes, ranges: Vec<KeyRange>) -> SelectRespon
 }
 
 /// A row by an index takes two requests. So do two gets, which find the same.
-async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::error::Error>> {
+async fn compare_lookups(report: &mut Report, store: &Store, rows: i64) -> Result<(), Box<dyn std::error::Error>> {
     let columns = vec![column(2, INT), column(-1, INT)];
     let idx_scan = Some(IndexScan { table_id: 1, index_id: 1, columns, unique: true, desc: false });
     let by_index = plan(vec![Executor { tp: ExecType::TypeIndexScan as i32, idx_scan, ..Default::default() }]);
@@ -231,13 +228,8 @@ async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::er
         together = together.min(processor_time()? - after);
     }
     let micros = |time: Duration| time.as_secs_f64() * 1e6 / LOOKUPS as f64;
-    println!(
-        "\nIndex lookup of one row: {:.1} µs, two gets: {:.1} µs, ratio {:.2}. \
-         Batch of {TOGETHER} rows by handle: {:.1} µs per row.",
-        micros(lookups),
-        micros(gets),
-        micros(lookups) / micros(gets),
-        micros(together)
-    );
+    report.push("index lookup of one row", micros(lookups), "µs", Goal::None);
+    report.push("index lookup, to two gets", micros(lookups) / micros(gets), "", Goal::None);
+    report.push(&format!("batch of {TOGETHER} rows by handle"), micros(together), "µs per row", Goal::None);
     Ok(())
 }

@@ -10,6 +10,7 @@
 pub mod clients;
 pub mod ctl;
 pub mod limits;
+mod link;
 mod members;
 mod options;
 mod partitions;
@@ -26,6 +27,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
+pub use link::Link;
 pub use members::Member;
 pub use options::Options;
 use process::Process;

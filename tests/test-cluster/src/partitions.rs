@@ -1,9 +1,10 @@
 //! Network partitions. Each member listens behind a [`Proxy`], which stops the traffic of chosen processes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::proxy::Proxy;
-use crate::{Cluster, Member, Options};
+use crate::{Cluster, Link, Member, Options};
 
 impl Cluster {
     /// Starts a cluster with a proxy in front of each scheduler and store, for [`Cluster::cut_off`].
@@ -22,6 +23,15 @@ impl Cluster {
             *slot = Some((proxy, behind));
         }
         cluster
+    }
+
+    /// Puts store `number`, which has never started, behind a proxy whose connections share this rate towards it.
+    pub async fn limit_link(&mut self, number: usize, bytes_per_second: u64) -> Arc<Link> {
+        let (store, link) = (&mut self.stores[number], Arc::new(Link::new(bytes_per_second)));
+        let behind = store.proxy.take().map_or(store.addr.clone(), |(_, behind)| behind);
+        let proxy = Proxy::start_over(behind.clone(), Some(link.clone())).await;
+        (store.addr, store.proxy) = (proxy.addr().to_owned(), Some((proxy, behind)));
+        link
     }
 
     /// The address behind a store's proxy, which no cut affects.

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::ports;
+use crate::{Link, ports};
 
 /// Forwards connections to one address until it is dropped.
 pub struct Proxy {
@@ -44,13 +44,17 @@ struct Ends {
 impl Proxy {
     /// Listens on a free port and forwards to `target`.
     pub async fn start(target: String) -> Self {
+        Self::start_over(target, None).await
+    }
+
+    pub(crate) async fn start_over(target: String, link: Option<Arc<Link>>) -> Self {
         let addr = ports::free_address();
         let listener = TcpListener::bind(&addr).await.expect("bind a proxy");
         let (cut, changes) = watch::channel(Arc::default());
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                connections.spawn(forward(client, target.clone(), changes.clone()));
+                connections.spawn(forward(client, target.clone(), link.clone(), changes.clone()));
                 while connections.try_join_next().is_some() {}
             }
         });
@@ -80,7 +84,12 @@ impl Drop for Proxy {
 }
 
 /// An error only ends the connection, which both ends notice.
-async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver<Arc<Cut>>) -> std::io::Result<()> {
+async fn forward(
+    mut client: TcpStream,
+    target: String,
+    link: Option<Arc<Link>>,
+    mut cut: watch::Receiver<Arc<Cut>>,
+) -> std::io::Result<()> {
     let ends = Ends { from: client.peer_addr()?.port(), to: client.local_addr()?.port(), accepted: Instant::now() };
     if !is_cut(&mut cut, ends).await {
         let mut server = TcpStream::connect(target).await?;
@@ -88,6 +97,9 @@ async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver
         server.set_nodelay(true)?;
         let slowness = cut.borrow().slowness;
         let mut copy = std::pin::pin!(async {
+            if let Some(link) = link {
+                return link.relay(&mut client, &mut server).await;
+            }
             let Some(slowness) = slowness else {
                 return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
             };

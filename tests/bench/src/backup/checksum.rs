@@ -47,7 +47,7 @@ impl DataSet {
             let response = rpc::store_client(&located.address).await?.raw_checksum(request).await;
             Ok::<_, String>(response.map_err(|status| status.to_string())?.into_inner().total_kvs)
         };
-        super::wait_until("RawChecksum to count all pairs", super::SPLIT_BOUND, || async {
+        super::wait_until("RawChecksum to count all pairs", super::BOUND, || async {
             let counts = stream::iter(cluster.regions().await).map(count).buffer_unordered(self.jobs);
             let pairs: u64 = counts.try_collect::<Vec<_>>().await?.into_iter().sum();
             if pairs == self.pairs { Ok(()) } else { Err(format!("{pairs} pairs")) }

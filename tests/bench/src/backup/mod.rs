@@ -5,7 +5,7 @@
 //! parallelism. Then a foreground load runs with and without a backup.
 //!
 //! Environment: `MEGABYTES` (1024), `VALUE_BYTES` (1024), `JOBS` (4), `RATE_LIMIT` (20MB), `CLIENTS` of the foreground
-//! load (8), `PARTS` (raw,txn), `OUT` (directory for the data while it runs).
+//! load (8), `PARTS` (raw,txn).
 
 mod checksum;
 mod foreground;
@@ -14,22 +14,22 @@ mod tool;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::common::data::{DataSet, Kind};
-use crate::common::settings;
-use crate::common::target::own_client;
 use client::Client;
+use test_cluster::Cluster;
 use test_cluster::wait::wait_until;
-use test_cluster::{Cluster, Options};
 use tool::Tool;
+
+use crate::common::data::{DataSet, Kind};
+use crate::common::report::{Goal, Report};
+use crate::common::servers::{self, BOUND, own_client};
+use crate::common::settings;
 
 /// The default of `raftstore.region-max-size`.
 const REGION_MAX_BYTES: u64 = 144 << 20;
-const SPLIT_BOUND: Duration = Duration::from_secs(600);
 
-async fn start(parent: &Path) -> (Cluster, Client) {
-    let options = Options::default().parent(parent).scheduler_args(Vec::new());
-    let cluster = Cluster::start_with(options).await;
-    let client = own_client(cluster.scheduler_addrs()).await;
+async fn start() -> (Cluster, Client) {
+    let cluster = Cluster::start_with(servers::default_options()).await;
+    let client = own_client(&cluster).await;
     (cluster, client)
 }
 
@@ -40,7 +40,7 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Duration) {
 
 /// Waits until the data has about the regions of a cluster that has run for a while.
 async fn wait_for_splits(cluster: &Cluster, set: DataSet) -> usize {
-    wait_until("the regions to split", SPLIT_BOUND, || async {
+    wait_until("the regions to split", BOUND, || async {
         let regions = cluster.regions().await.len();
         if regions as u64 > set.bytes() / REGION_MAX_BYTES { Ok(regions) } else { Err(format!("{regions} regions")) }
     })
@@ -58,47 +58,50 @@ fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
-async fn measure(set: DataSet, parent: &Path) {
-    let report = |name: &str, time: Duration, notes: String| {
-        let seconds = time.as_secs_f64();
-        println!("  {name:<22} {seconds:>7.2} s {:>8.1} MiB/s  {notes}", mebibytes(set.bytes()) / seconds);
-    };
-    let backups = tempfile::Builder::new().prefix("backups-").tempdir_in(parent).expect("create a directory");
+async fn measure(report: &mut Report, part: &str, set: DataSet) {
+    let speed = |time: Duration| mebibytes(set.bytes()) / time.as_secs_f64();
+    let push =
+        |report: &mut Report, name, value, unit| report.push(&format!("{part}: {name}"), value, unit, Goal::None);
+    let backups = tempfile::tempdir_in(servers::parent()).expect("create a directory");
     let dest = backups.path().join("measured");
-    let (source, client) = start(parent).await;
+    let (source, client) = start().await;
     let ((), puts) = timed(set.batch_put(&client)).await;
-    report("batch puts", puts, String::new());
-    let regions = wait_for_splits(&source, set).await;
+    push(report, "batch puts", speed(puts), "MiB/s");
+    push(report, "regions", wait_for_splits(&source, set).await as f64, "");
     // The first scan fills the caches, for the baseline and for the backup.
-    let client = own_client(source.scheduler_addrs()).await;
+    let client = own_client(&source).await;
     let checksum = set.checksum(&client).await;
     let (_, scan) = timed(set.checksum(&client)).await;
-    report("checksum scan", scan, format!("{regions} regions"));
+    push(report, "checksum scan", speed(scan), "MiB/s");
     if set.kind == Kind::Raw {
         let ((), time) = timed(set.checksum_in_stores(&source)).await;
-        report("RawChecksum", time, "in the stores; no data is sent".to_owned());
+        push(report, "RawChecksum, which sends no data", speed(time), "MiB/s");
     }
     let (rss, time) = timed(Tool::new(&source, set.jobs).run("backup", &dest, &[])).await;
-    let (ratio, size) = (scan.div_duration_f64(time), mebibytes(directory_bytes(&dest)));
-    report("backup", time, format!("{ratio:.2} x the scan's speed, peak RSS {rss} MiB, {size:.0} MiB written"));
-    foreground::compare(&source, &client, set, backups.path()).await;
+    push(report, "backup", speed(time), "MiB/s");
+    push(report, "backup, to the scan", speed(time) / speed(scan), "");
+    push(report, "backup, peak memory", rss as f64, "MiB");
+    push(report, "backup, size", mebibytes(directory_bytes(&dest)), "MiB");
+    foreground::compare(report, part, &source, &client, set, backups.path()).await;
     drop(source);
 
-    let (target, client) = start(parent).await;
+    let (target, client) = start().await;
     let (rss, time) = timed(Tool::new(&target, set.jobs).run("restore", &dest, &[])).await;
-    report("restore", time, format!("{:.2} x the puts' speed, peak RSS {rss} MiB", puts.div_duration_f64(time)));
+    push(report, "restore", speed(time), "MiB/s");
+    push(report, "restore, to the batch puts", speed(time) / speed(puts), "");
+    push(report, "restore, peak memory", rss as f64, "MiB");
     assert_eq!(set.checksum(&client).await, checksum, "the restored data differs");
 }
 
 pub async fn run() {
-    let parent = settings::data_folder(settings::out_folder().as_deref());
+    let mut report = Report::default();
     let (megabytes, jobs) = (settings::variable("MEGABYTES", 1024_u64), settings::variable("JOBS", 4).max(1));
     let value_bytes = settings::variable("VALUE_BYTES", 1024);
     for part in settings::parts(&["raw", "txn"]) {
         let kind = if part == "raw" { Kind::Raw } else { Kind::Transactional };
         let set = DataSet::new(kind, megabytes << 20, value_bytes, jobs);
         println!("{part}: {megabytes} MiB in {} pairs, {jobs} jobs", set.pairs);
-        measure(set, &parent).await;
+        measure(&mut report, part, set).await;
     }
-    println!("load average {}", settings::load_average());
+    report.finish("backup");
 }

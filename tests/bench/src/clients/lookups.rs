@@ -7,13 +7,14 @@ use client_core::regions::RegionCache;
 use proto::metapb::{Peer, Region};
 use storage::mvcc::Key;
 
-use crate::common::load::key;
+use crate::common::connection::key;
+use crate::common::report::{Goal, Report};
 
 const REGIONS: u64 = 100_000;
 const KEYS_OF_A_REGION: u64 = 1_000;
 const LOOKUPS: usize = 4_000_000;
 
-pub fn measure() {
+pub fn measure(report: &mut Report) {
     let place = |region: u64, number: u64| Key::bound(&key(region * KEYS_OF_A_REGION + number));
     let bound = |region: u64| if region.is_multiple_of(REGIONS) { Default::default() } else { place(region, 0) };
     let peers: Vec<Peer> = (1..=3).map(|store_id| Peer { store_id, ..Default::default() }).collect();
@@ -27,7 +28,8 @@ pub fn measure() {
         let keys: Vec<_> = (0..used).map(|at| place(at * 7919 % REGIONS, at % KEYS_OF_A_REGION)).collect();
         for threads in [1, std::thread::available_parallelism().map_or(1, usize::from)] {
             let rate = rate(&cache, &keys, threads) / 1e6;
-            println!("{used} of {REGIONS} regions, threads: {threads}, {rate:.1} M lookups per second per thread");
+            let name = format!("lookups among {used} of {REGIONS} regions, threads: {threads}");
+            report.push(&name, rate, "M/s per thread", Goal::None);
         }
     }
 }

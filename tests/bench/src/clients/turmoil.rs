@@ -1,77 +1,56 @@
 //! What the client gets done while a region is split and a leader moved every second, and a store is killed every ten.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, RawClient};
+use client::Client;
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
 use storage::mvcc::Key;
 use test_cluster::{Cluster, rpc};
 use tokio::time::{Instant, sleep_until};
 
-use crate::common::load::{self, Random, VALUE_LEN};
-use crate::common::target::own_client;
+use crate::common::connection::VALUE;
+use crate::common::load::{Load, expect_pairs, pass};
+use crate::common::report::{Goal, Report};
+use crate::common::servers;
 
 const CLIENTS: usize = 16;
-/// Seconds in which nothing happens, before and afterwards. Many regions share fewer syncs and messages than one, so the second figure is the measure.
-const QUIET: u64 = 5;
+/// The time without faults, before and after. Many regions share fewer syncs than one, so dips are relative to the end.
+const QUIET: Duration = Duration::from_secs(5);
 /// Seconds between those, with a split each.
 const SPLITS: u64 = 50;
-const SECONDS: u64 = QUIET + SPLITS + QUIET;
 const KEYS: u64 = 1_000 * (SPLITS + 1);
-/// Calls are counted by tenths of a second.
-const SLICES_A_SECOND: u64 = 10;
+/// The resolution of a dip in throughput.
+const SLICE: Duration = Duration::from_millis(100);
 
 /// Keys differ in their first eight bytes, or they could not be split apart.
 fn key(number: u64) -> Bytes {
     format!("{number:06}").into()
 }
 
-/// Puts a key and reads it.
-#[derive(Clone)]
-struct Worker {
-    client: RawClient,
-    began: Instant,
-    /// How often anybody has done that in each slice of time.
-    done: Arc<[AtomicU32]>,
-}
+pub async fn measure(report: &mut Report) {
+    let mut cluster = Cluster::start_with(servers::manual_options()).await;
+    let client = servers::own_client(&cluster).await;
+    let load = Load::start(vec![client.raw(); CLIENTS], None, |raw| async move {
+        let key = key(rand::random_range(0..KEYS));
+        raw.put(key.clone(), VALUE).await?;
+        expect_pairs(1, raw.get(key).await?.iter().len())
+    });
+    let before = pass(QUIET).await;
+    let (moves, during) =
+        tokio::join!(disturb(&mut cluster, &client, Instant::now()), pass(Duration::from_secs(SPLITS)));
+    let (after, history) = (pass(QUIET).await, load.stop().await);
 
-impl load::Client for Worker {
-    async fn work(&mut self, random: &mut Random) -> Result<(), String> {
-        let key = key(random.below(KEYS));
-        self.client
-            .put(key.clone(), Bytes::from_static(&[b'w'; VALUE_LEN]))
-            .await
-            .map_err(|error| error.to_string())?;
-        self.client.get(key).await.map_err(|error| error.to_string())?.ok_or("a key that was put is missing")?;
-        let slice = self.began.elapsed().as_millis() as u64 * SLICES_A_SECOND / 1_000;
-        self.done.get(slice as usize).map(|done| done.fetch_add(1, Ordering::Relaxed));
-        Ok(())
+    let rate = |period: &_| history.phase(period).operations_per_second;
+    for (name, period) in [("before", &before), ("during", &during), ("after", &after)] {
+        report.push(&format!("puts and gets {name} the faults"), rate(period), "per second", Goal::None);
     }
-}
-
-pub async fn measure(mut cluster: Cluster) {
-    let client = own_client(cluster.scheduler_addrs()).await;
-    let done: Arc<[AtomicU32]> = (0..SECONDS * SLICES_A_SECOND).map(|_| AtomicU32::new(0)).collect();
-    let began = Instant::now();
-    let workers = vec![Worker { client: client.raw(), began, done: done.clone() }; CLIENTS];
-    let load = load::run_clients(workers, Duration::ZERO, Duration::from_secs(SECONDS));
-    let (phase, moves) = tokio::join!(load, disturb(&mut cluster, &client, began + Duration::from_secs(QUIET)));
-
-    let done: Vec<f64> =
-        done.iter().map(|done| (u64::from(done.load(Ordering::Relaxed)) * SLICES_A_SECOND) as f64).collect();
-    let (before, rest) = done.split_at((QUIET * SLICES_A_SECOND) as usize);
-    let (troubled, quiet) = rest.split_at((SPLITS * SLICES_A_SECOND) as usize);
-    let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
-    let dips = troubled.split(|rate| *rate >= mean(quiet) / 3.0).filter(|dip| dip.len() > 1);
-    let dips: Vec<f64> = dips.map(|dip| dip.len() as f64 / SLICES_A_SECOND as f64).collect();
-    println!("{} regions, {moves} leader transfers, {} stores killed", cluster.regions().await.len(), SPLITS / 10);
-    let [before, troubled, quiet] = [before, troubled, quiet].map(mean);
-    println!("puts and gets per second: {before:.0} before the faults, {troubled:.0} during, {quiet:.0} after");
-    println!("dips below a third of the final throughput, in seconds: {dips:?}");
-    println!("failed calls: {} {}", phase.errors, phase.first_error.unwrap_or_default());
+    let slices = (0..).map(|slice| during.start + SLICE * slice).take_while(|start| *start < during.end);
+    let (rates, low) = (Vec::from_iter(slices.map(|start| rate(&(start..start + SLICE)))), rate(&after) / 3.0);
+    let dip = SLICE * rates.split(|rate| *rate >= low).map(<[f64]>::len).max().unwrap_or(0) as u32;
+    report.push("longest dip below a third of the final throughput", dip.as_secs_f64(), "s", Goal::None);
+    report.push("leader transfers", moves as f64, "", Goal::None);
+    report.push("failed calls", history.errors as f64, "", Goal::AtMost(0.0));
 }
 
 /// Returns for how many leaders the scheduler has taken the order: it refuses to have one on a dead store.

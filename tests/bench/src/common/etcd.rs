@@ -8,39 +8,47 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use tonic::transport::Channel;
 
+use super::load::Outcome;
+
 /// etcd's default limit on the operations of a transaction.
 pub const MAX_OPERATIONS: usize = 128;
 const MISSING: &str = "a preloaded key is missing";
 
-pub async fn put(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+pub async fn put(channel: &Channel, key: Bytes, value: Bytes) -> Outcome {
     let response = KvClient::new(channel.clone()).put(PutRequest { key, value, ..Default::default() }).await;
-    response.map(drop).map_err(|status| status.to_string())
+    Ok(response.map(drop)?)
 }
 
 /// Puts the pairs if all conditions hold. Returns whether they did.
-pub async fn put_if(channel: &Channel, compare: Vec<Compare>, pairs: Vec<Pair>) -> Result<bool, String> {
+pub async fn put_if(channel: &Channel, compare: Vec<Compare>, pairs: Vec<Pair>) -> Outcome<bool> {
     let put = |(key, value)| Request::RequestPut(PutRequest { key, value, ..Default::default() });
     let success = pairs.into_iter().map(|pair| RequestOp { request: Some(put(pair)) }).collect();
     let response = KvClient::new(channel.clone()).txn(TxnRequest { compare, success, failure: Vec::new() }).await;
-    Ok(response.map_err(|status| status.to_string())?.into_inner().succeeded)
+    Ok(response?.into_inner().succeeded)
 }
 
-/// The revisions of the keys from `key` to before `range_end`, or of `key` alone. etcd also sends their values.
-pub async fn read(channel: &Channel, key: Bytes, range_end: Bytes) -> Result<Vec<i64>, String> {
-    let response = KvClient::new(channel.clone()).range(RangeRequest { key, range_end, ..Default::default() }).await;
-    Ok(response.map_err(|status| status.to_string())?.into_inner().kvs.iter().map(|pair| pair.mod_revision).collect())
+/// Reads a key that must exist, and returns its revision.
+pub async fn get(channel: &Channel, key: Bytes, serializable: bool) -> Outcome<i64> {
+    let request = RangeRequest { key, serializable, ..Default::default() };
+    Ok(KvClient::new(channel.clone()).range(request).await?.get_ref().kvs.first().ok_or(MISSING)?.mod_revision)
+}
+
+/// Reads the pairs of a range, and returns their number.
+pub async fn scan(channel: &Channel, key: Bytes, range_end: Bytes) -> Outcome<usize> {
+    let request = RangeRequest { key, range_end, ..Default::default() };
+    Ok(KvClient::new(channel.clone()).range(request).await?.get_ref().kvs.len())
 }
 
 /// Puts `value` on the condition that `key` exists, in one request.
-pub async fn put_if_exists(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+pub async fn put_if_exists(channel: &Channel, key: Bytes, value: Bytes) -> Outcome {
     let exists = revision_is(&key, CompareResult::NotEqual, 0);
-    put_if(channel, vec![exists], vec![(key, value)]).await?.then_some(()).ok_or_else(|| MISSING.to_owned())
+    put_if(channel, vec![exists], vec![(key, value)]).await?.then_some(()).ok_or_else(|| MISSING.into())
 }
 
 /// Reads `key`, and puts `value` if the key is unchanged. Retries after a conflict.
-pub async fn read_and_write(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+pub async fn read_and_write(channel: &Channel, key: Bytes, value: Bytes) -> Outcome {
     loop {
-        let revision = read(channel, key.clone(), Bytes::new()).await?.pop().ok_or(MISSING)?;
+        let revision = get(channel, key.clone(), false).await?;
         let is_unchanged = revision_is(&key, CompareResult::Equal, revision);
         if put_if(channel, vec![is_unchanged], vec![(key.clone(), value.clone())]).await? {
             return Ok(());

@@ -1,53 +1,69 @@
-//! Runs a phase through the official Go clients of TiKV and etcd, with the program in `tests/clients/go/bench`.
+//! Loads through the official Go clients of TiKV and etcd, with the program in `tests/clients/go/bench`.
 
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::io::{ErrorKind, Read};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use super::connection::Operation;
 use super::load::Phase;
+use super::servers::Servers;
 
-/// The compiled load generator.
-pub struct GoLoad(PathBuf);
-
-/// A system under test, with the addresses that its client is given.
-pub enum System {
-    TinyKv { schedulers: Vec<String> },
-    Etcd { members: Vec<String> },
-}
-
-impl GoLoad {
-    /// Compiles the program. Without Go, says so and returns `None`.
-    pub fn build() -> Option<Self> {
-        let program = test_cluster::default_parent().join("go-load");
-        let module = Path::new("../clients/go");
-        match Command::new("go").current_dir(module).args(["build", "-o"]).arg(&program).arg("./bench").status() {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                println!("Go is not installed (make setup-go); the rows of the Go clients are missing");
-                None
-            }
-            status => {
-                assert!(status.expect("run go").success(), "the Go load generator does not compile");
-                Some(Self(program))
-            }
+/// The load generator, compiled at its first use. `None` without Go.
+pub static PROGRAM: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    let program = test_cluster::default_parent().join("go-load");
+    let module = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/go");
+    match Command::new("go").args(["-C", module, "build", "-o"]).arg(&program).arg("./bench").status() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            println!("Go is not installed (make setup-go); the rows of the Go clients are missing");
+            None
+        }
+        status => {
+            assert!(status.expect("run go").success(), "the Go load generator does not compile");
+            Some(program)
         }
     }
+});
 
-    /// Measures one of the program's operations on preloaded keys. Blocks until the phase has ended.
-    pub fn run(&self, system: System, operation: &str, clients: usize, warm_up: Duration, measured: Duration) -> Phase {
-        let (system, endpoints) = match system {
-            System::TinyKv { schedulers } => ("tinykv", schedulers),
-            System::Etcd { members } => ("etcd", members),
-        };
-        let output = Command::new(&self.0)
-            .args(["-system", system, "-endpoints", &endpoints.join(","), "-operation", operation])
-            .args(["-clients", &clients.to_string()])
-            .args(["-warm-up", &format!("{}ms", warm_up.as_millis())])
-            .args(["-measure", &format!("{}ms", measured.as_millis())])
-            .stderr(Stdio::inherit())
-            .output()
-            .expect("run the Go load generator");
-        assert!(output.status.success(), "the Go load generator failed: {}", output.status);
-        serde_json::from_slice(&output.stdout).expect("the Go load generator prints a phase")
-    }
+/// Measures an operation on preloaded keys. Blocks until the phase has ended.
+pub fn closed_loop(
+    servers: &Servers,
+    operation: Operation,
+    clients: usize,
+    warm_up: Duration,
+    time: Duration,
+) -> Phase {
+    let name = operation.name();
+    finish(spawn(servers, &format!("-operation {name} -clients {clients} -warm-up {warm_up:?} -measure {time:?}")))
+}
+
+/// Measures puts at a fixed rate while `event` runs. A put is retried after an error or `timeout`.
+pub async fn open_loop(
+    servers: &mut Servers,
+    rate: u32,
+    timeout: Duration,
+    event: impl AsyncFnOnce(&mut Servers),
+) -> Phase {
+    let mut child = spawn(servers, &format!("-rate {rate} -timeout {timeout:?}"));
+    child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the Go load generator ends its warm-up");
+    event(servers).await;
+    finish(child)
+}
+
+fn spawn(servers: &Servers, flags: &str) -> Child {
+    let (system, endpoints) = match servers {
+        Servers::TinyKv(cluster) => ("tinykv", cluster.scheduler_addrs().join(",")),
+        Servers::Etcd(members) => ("etcd", members.clients.join(",")),
+    };
+    let mut command = Command::new(PROGRAM.as_ref().expect("Go is installed"));
+    command.args(["-system", system, "-endpoints", &endpoints]).args(flags.split(' '));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("run the Go load generator")
+}
+
+/// Closes the program's input, which ends an open loop, and waits for its result.
+fn finish(child: Child) -> Phase {
+    let output = child.wait_with_output().expect("wait for the Go load generator");
+    assert!(output.status.success(), "the Go load generator failed: {}", output.status);
+    serde_json::from_slice(&output.stdout).expect("the Go load generator prints a phase")
 }

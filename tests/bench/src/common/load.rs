@@ -1,192 +1,153 @@
-//! A closed-loop load: N clients, each sending its next request when the last one is answered.
+//! The load loop of every benchmark with Rust clients: each client has one operation in flight.
+//!
+//! Invariant: a failed operation is counted as an error, and never as throughput.
 
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use hdrhistogram::Histogram;
+use tokio::task::JoinSet;
 
-use super::target::Target;
+use super::report::quantile;
 
-/// Length of a value.
-pub const VALUE_LEN: usize = 128;
-/// As in the examples for etcd's own benchmark tool.
-pub const CLIENTS_PER_CONNECTION: usize = 10;
-const VALUE: [u8; VALUE_LEN] = [b'v'; VALUE_LEN];
-/// Keys that exist before the first phase; reads pick from these.
-pub const PRELOADED_KEYS: u64 = 10_000;
-/// Keys that puts pick from.
-pub const PUT_KEYS: u64 = 100_000;
-/// Longest latency that the histogram tells apart, in microseconds.
-const LONGEST: u64 = 60_000_000;
+/// The message of any client's error.
+#[derive(Debug)]
+pub struct Failure(String);
 
-/// What the clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
-    Put,
-    /// A linearizable read.
-    Get,
+impl<E: std::fmt::Display> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self(error.to_string())
+    }
 }
 
-/// One measured phase.
+pub type Outcome<T = ()> = Result<T, Failure>;
+
+/// Fails a read that returned the wrong number of pairs.
+pub fn expect_pairs(expected: u64, found: usize) -> Outcome {
+    if found as u64 == expected { Ok(()) } else { Err(format!("read {found} pairs instead of {expected}").into()) }
+}
+
+/// The figures of a period of load. The Go load generator prints the same.
 #[derive(Clone, Debug, serde::Deserialize)]
 pub struct Phase {
     pub operations_per_second: f64,
-    pub p50_micros: u64,
-    pub p99_micros: u64,
-    /// Operations that the client reported as failed; they are not counted as done.
+    pub p50_millis: f64,
+    pub p99_millis: f64,
+    /// The longest time in which no operation succeeded.
+    pub gap_millis: f64,
+    /// The operations of the slowest client, as a share of the fastest client's.
+    pub fairness: f64,
     pub errors: u64,
-    /// The first failure's text.
-    pub first_error: Option<String>,
-    /// Operations of the client that did fewest.
-    pub fewest: u64,
-    /// Operations of the client that did most.
-    pub most: u64,
 }
 
-impl Phase {
-    /// Shows the progress of a benchmark on standard error.
-    pub fn print(&self, name: &str) {
-        eprintln!("{name}: {:.0} ops/s", self.operations_per_second);
-        if let Some(error) = &self.first_error {
-            eprintln!("  errors: {}, first error: {error}", self.errors);
-        }
-    }
+/// Running clients.
+pub struct Load {
+    end: Arc<OnceLock<Instant>>,
+    clients: JoinSet<(Vec<Range<Instant>>, Vec<Failure>)>,
 }
 
-/// The phase of median throughput.
-pub fn median(phases: &[Phase]) -> &Phase {
-    let mut sorted: Vec<&Phase> = phases.iter().collect();
-    sorted.sort_by(|a, b| a.operations_per_second.total_cmp(&b.operations_per_second));
-    sorted[sorted.len() / 2]
-}
-
-/// One client of a load.
-pub trait Client: Send + 'static {
-    /// One operation, from the request to its answer.
-    fn work(&mut self, random: &mut Random) -> impl Future<Output = Result<(), String>> + Send;
-}
-
-impl Client for (Target, Operation) {
-    async fn work(&mut self, random: &mut Random) -> Result<(), String> {
-        match self.1 {
-            Operation::Put => self.0.put(key(random.below(PUT_KEYS)), Bytes::from_static(&VALUE)).await,
-            Operation::Get => self.0.get(key(random.below(PRELOADED_KEYS))).await,
-        }
-    }
-}
-
-struct Tally {
-    latencies: Histogram<u64>,
-    errors: u64,
-    first_error: Option<String>,
-}
-
-impl Tally {
-    fn new() -> Self {
-        let latencies = Histogram::new_with_bounds(1, LONGEST, 3).expect("invariant: the bounds are valid");
-        Tally { latencies, errors: 0, first_error: None }
-    }
-}
-
-/// The key of this number.
-pub fn key(number: u64) -> Bytes {
-    Bytes::from(format!("bench/{number:010}"))
-}
-
-/// Runs `operation` with `clients` concurrent clients over `targets` (connections) and measures after the warm-up.
-pub async fn run(
-    targets: &[Target],
-    operation: Operation,
-    clients: usize,
-    warm_up: Duration,
-    measured: Duration,
-) -> Phase {
-    let clients = (0..clients).map(|client| (targets[client % targets.len()].clone(), operation)).collect();
-    run_clients(clients, warm_up, measured).await
-}
-
-/// Lets clients work at once and measures after the warm-up.
-pub async fn run_clients<C: Client>(clients: Vec<C>, warm_up: Duration, measured: Duration) -> Phase {
-    let start = Instant::now() + warm_up;
-    let end = start + measured;
-    let tasks: Vec<_> = clients
-        .into_iter()
-        .enumerate()
-        .map(|(number, client)| tokio::spawn(one_client(client, number as u64, start, end)))
-        .collect();
-    let (mut fewest, mut most) = (u64::MAX, 0);
-    let mut all = Tally::new();
-    for task in tasks {
-        let tally = task.await.expect("a client task");
-        fewest = fewest.min(tally.latencies.len());
-        most = most.max(tally.latencies.len());
-        all.latencies.add(&tally.latencies).expect("invariant: equal bounds");
-        all.errors += tally.errors;
-        all.first_error = all.first_error.or(tally.first_error);
-    }
-    Phase {
-        operations_per_second: all.latencies.len() as f64 / measured.as_secs_f64(),
-        p50_micros: all.latencies.value_at_quantile(0.5),
-        p99_micros: all.latencies.value_at_quantile(0.99),
-        errors: all.errors,
-        first_error: all.first_error,
-        fewest,
-        most,
-    }
-}
-
-async fn one_client(mut client: impl Client, number: u64, start: Instant, end: Instant) -> Tally {
-    let mut tally = Tally::new();
-    let mut random = Random(number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    loop {
-        let asked = Instant::now();
-        if asked >= end {
-            return tally;
-        }
-        let answer = client.work(&mut random).await;
-        let answered = Instant::now();
-        match answer {
-            // Counted in the phase in which it is answered.
-            Ok(()) if answered >= start && answered < end => {
-                tally.latencies.saturating_record((answered - asked).as_micros().max(1) as u64);
+impl Load {
+    /// Repeats `work` for each client. With an `interval`, operations follow a schedule, and latency counts from the
+    /// scheduled time.
+    pub fn start<C: Clone + Send + 'static, F: Future<Output = Outcome> + Send + 'static>(
+        clients: Vec<C>,
+        interval: Option<Duration>,
+        work: impl FnMut(C) -> F + Clone + Send + 'static,
+    ) -> Self {
+        let end = Arc::new(OnceLock::new());
+        let run = |client: C| {
+            let (end, mut work, mut schedule) = (end.clone(), work.clone(), interval.map(tokio::time::interval));
+            async move {
+                let (mut operations, mut failures) = (Vec::new(), Vec::new());
+                loop {
+                    let due = match &mut schedule {
+                        Some(schedule) => schedule.tick().await.into_std(),
+                        None => Instant::now(),
+                    };
+                    if end.get().is_some_and(|end| due >= *end) {
+                        return (operations, failures);
+                    }
+                    match work(client.clone()).await {
+                        Ok(()) => operations.push(due..Instant::now()),
+                        Err(failure) => failures.push(failure),
+                    }
+                    // An operation that fails without waiting must not starve the runtime's timers.
+                    tokio::task::consume_budget().await;
+                }
             }
-            Ok(()) => {}
-            Err(error) => {
-                tally.errors += 1;
-                tally.first_error.get_or_insert(error);
-            }
+        };
+        Self { clients: clients.into_iter().map(run).collect(), end }
+    }
+
+    /// Waits for the operations that are due, and prints an error if there was one.
+    pub async fn stop(self) -> History {
+        self.end.get_or_init(Instant::now);
+        let (clients, failures): (_, Vec<_>) = self.clients.join_all().await.into_iter().unzip();
+        let errors = failures.iter().flatten().count() as u64;
+        if let Some(Failure(message)) = failures.iter().flatten().next() {
+            eprintln!("{errors} errors, such as: {message}");
+        }
+        History { clients, errors }
+    }
+
+    /// Measures one phase, and stops.
+    pub async fn measure(self, warm_up: Duration, measured: Duration) -> Phase {
+        tokio::time::sleep(warm_up).await;
+        let period = pass(measured).await;
+        self.stop().await.phase(&period)
+    }
+}
+
+/// Sleeps, and returns the period that has passed.
+pub async fn pass(time: Duration) -> Range<Instant> {
+    let start = Instant::now();
+    tokio::time::sleep(time).await;
+    start..Instant::now()
+}
+
+/// When each successful operation of a load was due, and when it ended.
+pub struct History {
+    clients: Vec<Vec<Range<Instant>>>,
+    pub errors: u64,
+}
+
+impl History {
+    /// The latencies, in milliseconds, of the operations that were in flight during `period`.
+    pub fn latencies(&self, period: &Range<Instant>) -> impl Iterator<Item = f64> {
+        let operations = self.clients.iter().flatten();
+        operations.filter(|it| it.start < period.end && it.end > period.start).map(|it| millis(it.end - it.start))
+    }
+
+    /// The figures of the operations that ended in `period`, with the errors of the whole load.
+    pub fn phase(&self, period: &Range<Instant>) -> Phase {
+        let (mut latencies, mut ends, mut counts) = (Vec::new(), vec![period.start, period.end], Vec::new());
+        for operations in &self.clients {
+            let [first, last] = [period.start, period.end].map(|at| operations.partition_point(|it| it.end < at));
+            latencies.extend(operations[first..last].iter().map(|it| millis(it.end - it.start)));
+            ends.extend(operations[first..last].iter().map(|it| it.end));
+            counts.push((last - first) as f64);
+        }
+        ends.sort();
+        Phase {
+            operations_per_second: latencies.len() as f64 / (period.end - period.start).as_secs_f64(),
+            p50_millis: quantile(latencies.clone(), 0.5),
+            p99_millis: quantile(latencies, 0.99),
+            gap_millis: quantile(ends.windows(2).map(|pair| millis(pair[1] - pair[0])), 1.0),
+            fairness: quantile(counts.clone(), 0.0) / quantile(counts, 1.0),
+            errors: self.errors,
         }
     }
 }
 
-/// A small generator (xorshift): a benchmark needs spread, not quality.
-pub struct Random(u64);
-
-impl Random {
-    /// A number below `limit`.
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % limit
-    }
+fn millis(time: Duration) -> f64 {
+    time.as_secs_f64() * 1000.0
 }
 
-/// Puts every key that reads will ask for.
-pub async fn preload(targets: &[Target]) {
-    const CONCURRENT: u64 = 32;
-    let value = Bytes::from_static(&VALUE);
-    let mut tasks = Vec::new();
-    for lane in 0..CONCURRENT {
-        let mut target = targets[lane as usize % targets.len()].clone();
-        let value = value.clone();
-        tasks.push(tokio::spawn(async move {
-            for number in (lane..PRELOADED_KEYS).step_by(CONCURRENT as usize) {
-                target.put(key(number), value.clone()).await.expect("preload a key");
-            }
-        }));
+/// The sides in the order of a repeat. Every other repeat is reversed, so that no side always follows the same one.
+pub fn in_turn<T>(repeat: usize, sides: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut sides = Vec::from_iter(sides);
+    if repeat % 2 == 1 {
+        sides.reverse();
     }
-    for task in tasks {
-        task.await.expect("preload");
-    }
+    sides
 }

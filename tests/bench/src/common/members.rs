@@ -1,12 +1,17 @@
 //! Three etcd members on this machine, with etcd's default configuration.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use test_cluster::ports;
 use test_cluster::process::Process;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
+use tonic::transport::Channel;
+
+use super::{servers, settings};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Room for the history of a long run; etcd's default stops writes at 2 GiB.
@@ -15,21 +20,24 @@ const MEMBERS: usize = 3;
 
 /// Running members. Dropping it kills them; the folder goes as well.
 pub struct Members {
-    clients: Vec<String>,
-    processes: Vec<Process>,
+    /// `host:port` of each member's client service.
+    pub clients: Vec<String>,
+    pub processes: Vec<Option<Process>>,
     binary: PathBuf,
     arguments: Vec<Vec<String>>,
     folder: tempfile::TempDir,
 }
 
-/// The etcd binary: `ETCD`, or `etcd` on the path.
-pub fn find_binary() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("ETCD").filter(|path| !path.is_empty()) {
-        return Some(PathBuf::from(path)).filter(|path| path.is_file());
-    }
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join("etcd")).find(|path| path.is_file())
-}
+/// The program `ETCD`, or `etcd` on the path. Its first use prints its version, or that it is missing.
+pub static BINARY: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    let binary = settings::path("ETCD").unwrap_or_else(|| "etcd".into());
+    let Ok(version) = Command::new(&binary).arg("--version").output() else {
+        println!("etcd was not found, so its rows are missing; install it, or set ETCD to its path");
+        return None;
+    };
+    println!("{}", String::from_utf8_lossy(&version.stdout).lines().next().unwrap_or_default());
+    Some(binary)
+});
 
 impl Members {
     /// Starts three members with data folders below `parent` and waits for a leader.
@@ -57,30 +65,23 @@ impl Members {
             arguments.push(args.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect());
         }
         let mut members = Members { clients, processes: Vec::new(), binary: binary.to_owned(), arguments, folder };
-        members.processes = (0..MEMBERS).map(|number| members.spawn(number)).collect();
+        members.processes = (0..MEMBERS).map(|number| Some(members.spawn(number))).collect();
         members.leader().await;
         members
     }
 
-    fn spawn(&self, number: usize) -> Process {
+    pub fn spawn(&self, number: usize) -> Process {
         let log = self.folder.path().join(format!("member{number}.log"));
         Process::spawn(&format!("etcd member {number}"), &self.binary, &self.arguments[number], &log)
     }
 
-    /// Kills a member, starts it again, and waits until it is healthy.
-    pub async fn restart(&mut self, number: usize, bound: Duration) {
-        self.processes[number].kill();
-        self.processes[number] = self.spawn(number);
-        wait_until("an etcd member to be healthy", bound, || http_get(&self.clients[number], "/health")).await;
-    }
-
-    /// `host:port` of the leader's client service.
-    pub async fn leader(&self) -> String {
+    /// The number of the leader.
+    pub async fn leader(&self) -> usize {
         wait_until("an etcd member to lead", TIMEOUT, || async {
-            for client in &self.clients {
-                let metrics = http_get(client, "/metrics").await?;
+            for number in (0..MEMBERS).filter(|number| self.processes[*number].is_some()) {
+                let metrics = http_get(&self.clients[number], "/metrics").await?;
                 if metrics.lines().any(|line| line == "etcd_server_is_leader 1") {
-                    return Ok(client.clone());
+                    return Ok(number);
                 }
             }
             Err("no member is the leader".to_owned())
@@ -88,20 +89,8 @@ impl Members {
         .await
     }
 
-    /// `host:port` of each member's client service.
-    pub fn addresses(&self) -> Vec<String> {
-        self.clients.clone()
+    /// A new connection to the leader.
+    pub async fn connect(&self) -> Channel {
+        servers::connect(&self.clients[self.leader().await]).await
     }
-
-    /// Process ids of the members.
-    pub fn pids(&self) -> Vec<u32> {
-        self.processes.iter().map(Process::pid).collect()
-    }
-}
-
-/// The version that the binary reports.
-pub fn version(binary: &Path) -> String {
-    let output = std::process::Command::new(binary).arg("--version").output();
-    let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
-    text.lines().next().unwrap_or("etcd of an unknown version").to_owned()
 }

@@ -1,11 +1,12 @@
-//! What the benchmarks share: settings from the environment, a closed-loop load with latencies, and etcd beside us.
+//! What the benchmarks share: settings, servers, clients, data, the load loop and the report.
 
 pub mod allocator;
-pub mod comparison;
+pub mod connection;
 pub mod data;
 pub mod etcd;
 pub mod go;
 pub mod load;
 pub mod members;
+pub mod report;
+pub mod servers;
 pub mod settings;
-pub mod target;

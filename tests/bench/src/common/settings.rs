@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
 
 /// The variable's value, or `default` when it is unset or empty. Exits with status 2 when it cannot be read.
 pub fn variable<T: FromStr>(name: &str, default: T) -> T {
@@ -13,6 +14,19 @@ pub fn variable<T: FromStr>(name: &str, default: T) -> T {
         eprintln!("{name}={text} is not a valid value");
         std::process::exit(2);
     })
+}
+
+/// A duration, which the variable gives in seconds.
+pub fn seconds(name: &str, default: f64) -> Duration {
+    Duration::try_from_secs_f64(variable(name, default)).unwrap_or_else(|_| {
+        eprintln!("{name} must be a number of seconds that is not negative");
+        std::process::exit(2);
+    })
+}
+
+/// The variable's value, unless it is unset or empty.
+pub fn path(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 /// The variable's value as a list, separated by commas or spaces.
@@ -43,8 +57,7 @@ pub fn parts(all: &[&'static str]) -> Vec<&'static str> {
 
 /// Where results go: the folder of `OUT`, made if it is missing.
 pub fn out_folder() -> Option<PathBuf> {
-    let out = std::env::var_os("OUT").filter(|out| !out.is_empty())?;
-    let out = PathBuf::from(out);
+    let out = path("OUT")?;
     std::fs::create_dir_all(&out).unwrap_or_else(|error| panic!("cannot create {}: {error}", out.display()));
     Some(out)
 }

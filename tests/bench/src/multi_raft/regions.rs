@@ -1,32 +1,26 @@
 //! Many regions on three stores of one machine: what they cost while nobody uses them, or only one in a hundred, and how long a store takes to start.
 
 use std::convert::Infallible;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::RawClient;
-use proto::kvrpcpb::SplitRegionRequest;
 use test_cluster::wait::wait_until;
-use test_cluster::{Cluster, Options, process, rpc, status};
+use test_cluster::{Cluster, process, status};
 
-use super::report::{Goal, Report};
-use crate::common::target::own_client;
+use crate::common::load::Load;
+use crate::common::report::{Goal, Report};
+use crate::common::servers::{self, BOUND, own_client, split, store_pids};
 
 /// How long the cluster is left alone before it is measured, and how long processor time is counted.
 const IDLE: Duration = Duration::from_secs(10);
-const BOUND: Duration = Duration::from_secs(900);
 /// New regions that one request asks for.
 const KEYS_AT_ONCE: usize = 100;
-/// Puts of which the median counts.
-const PUTS: usize = 500;
 
 /// Measures with `count` regions.
-pub async fn run(report: &mut Report, data: &Path, count: usize) {
-    // The scheduler decides by itself.
-    let options = Options::default().parent(data).scheduler_args(Vec::new());
-    let mut cluster = Cluster::start_with(options).await;
-    let client = own_client(cluster.scheduler_addrs()).await.raw();
+pub async fn run(report: &mut Report, count: usize) {
+    let mut cluster = Cluster::start_with(servers::default_options()).await;
+    let client = own_client(&cluster).await.raw();
     let first = cluster.regions().await.len();
     report.push(&format!("put latency, {first} regions"), put_millis(&client).await, "ms", Goal::None);
     tokio::time::sleep(IDLE).await;
@@ -69,9 +63,9 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
 }
 
 /// Measures `count` regions that never hibernate.
-pub async fn run_awake(report: &mut Report, data: &Path, count: usize) {
+pub async fn run_awake(report: &mut Report, count: usize) {
     let store_config = "[raftstore]\nhibernate-after = \"0s\"\n";
-    let options = Options::default().parent(data).store_config(store_config).scheduler_args(Vec::new());
+    let options = servers::default_options().store_config(store_config);
     let mut cluster = Cluster::start_with(options).await;
     split_into(&cluster, count).await;
     tokio::time::sleep(IDLE).await;
@@ -82,14 +76,8 @@ pub async fn run_awake(report: &mut Report, data: &Path, count: usize) {
 
 /// The median of one client's puts.
 async fn put_millis(client: &RawClient) -> f64 {
-    let mut times = Vec::new();
-    for _ in 0..PUTS {
-        let started = Instant::now();
-        client.put(key(0), "value").await.expect("put");
-        times.push(started.elapsed());
-    }
-    times.sort();
-    times[PUTS / 2].as_secs_f64() * 1000.0
+    let load = Load::start(vec![client.clone()], None, |raw| async move { Ok(raw.put(key(0), "value").await?) });
+    load.measure(Duration::ZERO, Duration::from_secs(1)).await.p50_millis
 }
 
 /// How many of a store's `count` peers do not sleep.
@@ -168,35 +156,12 @@ async fn split_into(cluster: &Cluster, count: usize) {
     .await;
 }
 
-/// Splits one region at these keys.
-async fn split(cluster: &Cluster, keys: &[Bytes]) {
-    wait_until("a split", BOUND, || async {
-        let located = cluster.locate(&keys[0]).await;
-        let context = Some(located.context());
-        let split_keys = keys.iter().filter_map(|key| raftstore::split::bound_for_raw(key)).collect();
-        let request = SplitRegionRequest { context, split_keys, is_raw_kv: true, ..Default::default() };
-        let mut store = rpc::store_client(&located.address).await?;
-        let answer = store.split_region(request).await.map_err(|status| status.to_string())?.into_inner();
-        answer.region_error.map_or(Ok(()), |error| Err(format!("{error:?}")))
-    })
-    .await;
-}
-
 /// Resident memory of a store, in KiB, on average.
 fn resident(cluster: &Cluster) -> f64 {
-    let pids = (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store));
-    let sizes: Vec<u64> = pids.map(|pid| process::resident_kib(pid).unwrap_or_default()).collect();
-    sizes.iter().sum::<u64>() as f64 / sizes.len() as f64
+    servers::each(&store_pids(cluster), process::resident_kib).sum::<f64>() / cluster.store_count() as f64
 }
 
 /// Processor time that a store takes while nobody asks it anything, in percent of a core, on average.
 async fn idle_cpu(cluster: &Cluster) -> f64 {
-    let ticks = || -> u64 {
-        let pids = (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store));
-        pids.map(|pid| process::cpu_ticks(pid).unwrap_or_default()).sum()
-    };
-    let before = ticks();
-    tokio::time::sleep(IDLE).await;
-    // A tick is 1/100 s, so ticks in a second are percent.
-    (ticks() - before) as f64 / IDLE.as_secs_f64() / cluster.store_count() as f64
+    servers::cpu_percent(&store_pids(cluster), IDLE).await / cluster.store_count() as f64
 }

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::report::{Goal, Report};
+use crate::common::report::{Goal, Report};
 
 /// Seeds of the campaign that is timed.
 const SEEDS: &str = "0..100";

@@ -6,13 +6,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/pingcap/log"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 type etcd struct{ client *clientv3.Client }
 
 func connectEtcd(members []string) (store, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: 10 * time.Second})
+	client, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: 10 * time.Second, Logger: log.L()})
 	return etcd{client}, err
 }
 

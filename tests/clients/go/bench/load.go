@@ -4,10 +4,12 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -53,19 +55,29 @@ func transactionAmong(keys int) operation {
 // A phase is the result of a run, as `Phase` in tests/bench/src/common/load.rs.
 type phase struct {
 	OperationsPerSecond float64 `json:"operations_per_second"`
-	P50Micros           int64   `json:"p50_micros"`
-	P99Micros           int64   `json:"p99_micros"`
+	P50Millis           float64 `json:"p50_millis"`
+	P99Millis           float64 `json:"p99_millis"`
+	GapMillis           float64 `json:"gap_millis"`
+	Fairness            float64 `json:"fairness"`
 	Errors              int     `json:"errors"`
-	FirstError          string  `json:"first_error,omitempty"`
-	Fewest              int     `json:"fewest"`
-	Most                int     `json:"most"`
 }
 
 // A tally is the result of one client.
 type tally struct {
 	latencies  []time.Duration
+	ends       []time.Time
 	errors     int
 	firstError error
+}
+
+func (t *tally) succeed(due, done time.Time) {
+	t.latencies = append(t.latencies, done.Sub(due))
+	t.ends = append(t.ends, done)
+}
+
+func (t *tally) fail(err error) {
+	t.errors++
+	t.firstError = cmp.Or(t.firstError, err)
 }
 
 // patience bounds the operations that are in flight at the end, so that a hung server fails the run.
@@ -84,7 +96,7 @@ func measure(target store, work operation, clients int, warmUp, measured time.Du
 		running.Go(func() { tallies[client] = runClient(ctx, target, work, start, end) })
 	}
 	running.Wait()
-	return summarise(tallies, measured)
+	return summarise(tallies, start, end)
 }
 
 // runClient counts the operations that end between start and end.
@@ -95,33 +107,38 @@ func runClient(ctx context.Context, target store, work operation, start, end tim
 		done := time.Now()
 		switch {
 		case err != nil:
-			if result.errors++; result.firstError == nil {
-				result.firstError = err
-			}
+			result.fail(err)
 		case !done.Before(start) && done.Before(end):
-			result.latencies = append(result.latencies, done.Sub(sent))
+			result.succeed(sent, done)
 		}
 	}
 	return result
 }
 
-func summarise(tallies []tally, measured time.Duration) phase {
-	result := phase{Fewest: math.MaxInt}
+func summarise(tallies []tally, start, end time.Time) phase {
+	var result phase
 	var latencies []time.Duration
+	ends, fewest, most := []time.Time{start, end}, math.MaxInt, 1
 	for _, client := range tallies {
-		latencies = append(latencies, client.latencies...)
-		result.Fewest = min(result.Fewest, len(client.latencies))
-		result.Most = max(result.Most, len(client.latencies))
-		result.Errors += client.errors
-		if result.FirstError == "" && client.firstError != nil {
-			result.FirstError = client.firstError.Error()
+		latencies, ends = append(latencies, client.latencies...), append(ends, client.ends...)
+		fewest, most = min(fewest, len(client.ends)), max(most, len(client.ends))
+		if result.Errors == 0 && client.firstError != nil {
+			fmt.Fprintln(os.Stderr, "errors, such as:", client.firstError)
 		}
+		result.Errors += client.errors
 	}
-	result.OperationsPerSecond = float64(len(latencies)) / measured.Seconds()
+	result.OperationsPerSecond = float64(len(latencies)) / end.Sub(start).Seconds()
+	result.Fairness = float64(fewest) / float64(most)
 	if len(latencies) > 0 {
 		slices.Sort(latencies)
-		result.P50Micros = latencies[len(latencies)/2].Microseconds()
-		result.P99Micros = latencies[len(latencies)*99/100].Microseconds()
+		result.P50Millis = millis(latencies[len(latencies)/2])
+		result.P99Millis = millis(latencies[len(latencies)*99/100])
+	}
+	slices.SortFunc(ends, time.Time.Compare)
+	for previous, done := range ends[1:] {
+		result.GapMillis = max(result.GapMillis, millis(done.Sub(ends[previous])))
 	}
 	return result
 }
+
+func millis(duration time.Duration) float64 { return duration.Seconds() * 1000 }

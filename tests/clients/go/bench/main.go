@@ -1,4 +1,4 @@
-// The load generator of `make bench-etcd` and `make bench-txn` for the official Go clients of TiKV and etcd.
+// The load generator of `make bench-etcd`, `bench-txn` and `bench-faults` for the official Go clients of TiKV and etcd.
 //
 // One run measures one operation on one system, and prints the result as JSON. The benchmarks load the keys first.
 package main
@@ -15,7 +15,7 @@ import (
 	"github.com/pingcap/log"
 )
 
-// The keys and values, as in tests/bench/src/common/load.rs.
+// The keys and values, as in tests/bench/src/common/connection.rs.
 const (
 	preloadedKeys = 10_000
 	putKeys       = 100_000
@@ -42,14 +42,22 @@ func main() {
 	clients := flag.Int("clients", 1, "concurrent clients, each with one operation in flight")
 	warmUp := flag.Duration("warm-up", 700*time.Millisecond, "how long to run before measuring")
 	measured := flag.Duration("measure", 3*time.Second, "how long to measure")
+	rate := flag.Int("rate", 0, "start so many operations per second until standard input is closed")
+	timeout := flag.Duration("timeout", 500*time.Millisecond, "with -rate: when to retry an operation")
 	flag.Parse()
-	if err := run(*system, strings.Split(*endpoints, ","), *name, *clients, *warmUp, *measured); err != nil {
+	loop := func(target store, work operation) phase {
+		if *rate > 0 {
+			return measureAtRate(target, work, *rate, *warmUp, *timeout)
+		}
+		return measure(target, work, *clients, *warmUp, *measured)
+	}
+	if err := run(*system, strings.Split(*endpoints, ","), *name, loop); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(system string, endpoints []string, name string, clients int, warmUp, measured time.Duration) error {
+func run(system string, endpoints []string, name string, loop func(store, operation) phase) error {
 	// client-go logs to standard output, which is for the result.
 	logger, properties, err := log.InitLoggerWithWriteSyncer(&log.Config{Level: "error"}, os.Stderr, os.Stderr)
 	if err != nil {
@@ -72,5 +80,5 @@ func run(system string, endpoints []string, name string, clients int, warmUp, me
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(measure(target, work, clients, warmUp, measured))
+	return json.NewEncoder(os.Stdout).Encode(loop(target, work))
 }
