@@ -4,7 +4,7 @@
 //! RocksDB. Environment: `REGIONS` (100000,1000000).
 
 // A benchmark reads the clock.
-#![allow(clippy::disallowed_methods)]
+#![allow(clippy::disallowed_types)]
 
 use std::error::Error;
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@
 //! `cargo bench --profile dev -p storage --features rocksdb --bench load -- [folder] [pairs]`; the folder decides which disk is used. What the operating system has
 //! in memory is read from there, so it is the processor that is measured.
 
-#![allow(clippy::disallowed_methods)] // a measurement needs a clock
+#![allow(clippy::disallowed_types)] // a measurement needs a clock
 
 use std::path::Path;
 use std::time::Instant;

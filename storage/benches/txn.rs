@@ -4,7 +4,7 @@
 //! versions of a key are dead weight that a reader has to get past; their price is the ratio in the last column. By default the keys with all their
 //! versions fit into the engine's cache.
 
-#![allow(clippy::disallowed_methods)] // a measurement needs a clock
+#![allow(clippy::disallowed_types)] // a measurement needs a clock
 
 use std::path::Path;
 use std::time::{Duration, Instant};

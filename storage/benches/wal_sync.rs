@@ -2,7 +2,7 @@
 //!
 //! `cargo bench --profile dev -p storage --features rocksdb --bench wal_sync -- [folder] [writes]`; the folder decides which disk is measured.
 
-#![allow(clippy::disallowed_methods)] // a measurement needs a clock
+#![allow(clippy::disallowed_types)] // a measurement needs a clock
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -105,6 +105,7 @@ impl<E: Engine> Clone for Router<E> {
 
 impl<E: Engine> Router<E> {
     /// A router without peers, and the ready queue for the pollers.
+    #[allow(clippy::disallowed_methods, reason = "the ready queue holds each peer's mailbox at most once")]
     pub fn new(
         store: Box<dyn StoreHandler<E>>,
         config: &Config,

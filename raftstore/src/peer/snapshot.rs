@@ -359,6 +359,7 @@ mod tests {
         }
     }
 
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[test]
     fn a_finished_restore_emits_one_event_and_reloads_the_region_2c() {
         struct Recorder(Sender<RegionEvent>);

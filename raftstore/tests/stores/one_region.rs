@@ -153,6 +153,7 @@ fn a_lost_write_is_refused_even_if_the_log_never_grows_to_its_index_again_2b() {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[test]
 fn requests_for_the_wrong_store_peer_leader_term_or_epoch_are_refused_2b() {
     let (mut cluster, leader) = elected(Layout::default());

@@ -85,6 +85,7 @@ fn on_leader<T>(region: &Region, mut attempt: impl FnMut(RequestHeader, usize) -
     panic!("no store accepted the command");
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 fn read(stores: &[RunningStore<MemEngine>], region: &Region) -> RegionSnapshot<<MemEngine as Engine>::Snapshot> {
     on_leader(region, |header, store| {
         let (sender, receiver) = mpsc::channel();
@@ -94,6 +95,7 @@ fn read(stores: &[RunningStore<MemEngine>], region: &Region) -> RegionSnapshot<<
     })
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[test]
 fn many_clients_write_and_read_back_what_they_wrote() {
     let layouts =
@@ -126,6 +128,7 @@ fn many_clients_write_and_read_back_what_they_wrote() {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[test]
 fn clients_of_a_store_that_stops_see_their_channel_close() {
     let (mut stores, regions) = start(Layout::default());
@@ -222,6 +225,7 @@ impl Wake for Signal {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[test]
 fn a_wait_ends_while_the_tick_thread_is_blocked() {
     const LIMIT: Duration = Duration::from_secs(30);

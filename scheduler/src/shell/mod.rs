@@ -4,8 +4,8 @@
 //! and the group member have a mutex each. They are locked in this order, and never held across an await. The member's
 //! is not held during a write; `access.rs` says when the others are.
 
-// Only the shell may use clocks, sleeps and randomly ordered maps: the simulator replays the rest of the crate.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+// Only the shell may use clocks and randomly ordered maps: the simulator replays the rest of the crate.
+#![allow(clippy::disallowed_types)]
 
 mod access;
 pub mod clock;

@@ -279,6 +279,7 @@ impl<E: Engine> Replica<E> {
         Ok(threads)
     }
 
+    #[allow(clippy::disallowed_methods, reason = "it waits in real time")]
     fn keep_ticking(&self) {
         while !self.is_stopping() {
             // A tick that is late is not made up for: leases depend on that.
@@ -287,6 +288,7 @@ impl<E: Engine> Replica<E> {
         }
     }
 
+    #[allow(clippy::disallowed_methods, reason = "it waits in real time")]
     fn keep_writing(&self) {
         while let Some((batch, durability)) = self.next_write() {
             let result = self.engine.write(batch, durability);

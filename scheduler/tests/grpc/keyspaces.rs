@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 use crate::common::*;
 
 /// A cluster at format 2 whose leaders execute every order, and report a region only when it changes.
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 pub async fn with_stores() -> (TestScheduler, KeyspaceClient<Channel>) {
     let scheduler = TestScheduler::bootstrapped().await;
     let client = scheduler.scheduler_client().await;

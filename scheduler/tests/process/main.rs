@@ -1,7 +1,7 @@
 //! The program itself: flags, exit codes, the data folder, signals.
 
 // Real processes run in real time.
-#![allow(clippy::disallowed_methods)]
+#![allow(clippy::disallowed_types)]
 
 mod etcd;
 mod group;

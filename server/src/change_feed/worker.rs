@@ -327,6 +327,7 @@ mod tests {
         }
     }
 
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[tokio::test]
     async fn subscriptions_end_if_their_peer_never_responds() {
         let (kv, region) = (MemEngine::new(), bootstrap::initial_regions(&[1], &mut (10..)).unwrap().remove(0));

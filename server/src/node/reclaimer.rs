@@ -22,6 +22,7 @@ pub(super) struct Reclaimer(Option<(Sender<()>, JoinHandle<()>)>);
 impl Reclaimer {
     /// # Errors
     /// The thread cannot be started.
+    #[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
     pub(super) fn start(engines: Vec<RocksEngine>, config: &Config, log: &Logger) -> Result<Self> {
         let (interval, log) = (config.gc.interval.duration(), log.clone());
         let (running, stop) = mpsc::channel();

@@ -193,6 +193,7 @@ mod tests {
 
     use super::*;
 
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[tokio::test(start_paused = true)]
     async fn a_standalone_store_with_a_hung_disk_responds() {
         let pooled = Pooled { inner: Standalone::new(MemEngine::new()) };

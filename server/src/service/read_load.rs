@@ -52,6 +52,7 @@ mod tests {
     use crate::service::answers::AnswerMemory;
     use crate::service::raw::RawCommands;
 
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[tokio::test]
     async fn every_kind_of_read_reports_its_keys_except_backups_and_gc() {
         let key = |handle: u64| Bytes::from([&b"t00000001_r"[..], &handle.to_be_bytes()].concat());

@@ -326,6 +326,7 @@ mod tests {
     }
 
     /// Commands over a slow storage, and what lets one of its readers go on.
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     fn slow(engine: MemEngine) -> (TxnCommands<Slow>, mpsc::Sender<()>, Arc<AnswerMemory>) {
         let (go_on, may_go_on) = mpsc::channel();
         let storage = Slow(Standalone::new(engine), Arc::new(Mutex::new(may_go_on)));

@@ -84,6 +84,7 @@ fn end(config: &RaftstoreConfig) -> End {
 }
 
 /// Serves the receiving end until the trigger is dropped.
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 async fn serve(end: &End) -> (SocketAddr, UnboundedReceiver<ReceivedSnapshot>, stop::StopTrigger) {
     let (sender, receiver) = unbounded_channel();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -253,6 +254,7 @@ impl SnapshotDir for Slow {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[tokio::test]
 async fn a_stream_that_breaks_keeps_its_place_and_its_tables_until_its_thread_has_ended() {
     let config = RaftstoreConfig::default();
@@ -336,6 +338,7 @@ impl Addresses for At {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[tokio::test]
 async fn raft_hears_once_how_it_went_whatever_ends_it() {
     let config = RaftstoreConfig::default();

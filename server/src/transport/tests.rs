@@ -69,6 +69,7 @@ impl RegionSplitter for Inbox {
 }
 
 /// Serves an inbox at `addr` until the trigger is dropped.
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 async fn serve(addr: &str) -> (SocketAddr, mpsc::UnboundedReceiver<u64>, stop::StopTrigger) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let listener = tokio::net::TcpListener::bind(addr).await.unwrap();

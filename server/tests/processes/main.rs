@@ -53,9 +53,6 @@
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
 //! part with `make test TEST=processes::crash::`.
 
-// Clients come from `test_cluster::clients`; see server/clippy.toml.
-#![deny(clippy::disallowed_methods)]
-
 mod availability;
 mod backup;
 mod bad_input;

@@ -61,6 +61,7 @@ struct RaceResult {
     value: Option<Bytes>,
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 fn race(first: Operation, pause: Pause, second: Operation) -> RaceResult {
     let engine = PausingEngine { engine: MemEngine::new(), pause, callback: Arc::default() };
     let store = Standalone::new(engine.clone());

@@ -9,9 +9,6 @@
 //!
 //! Owner: the thread that calls [`Disk::run`]. Invariant: no sync completes while the directory is being read.
 
-// The delays of syncs are real time.
-#![allow(clippy::disallowed_methods)]
-
 use std::collections::BTreeMap;
 use std::ffi::{OsString, c_int, c_long};
 use std::fs::{self, File};

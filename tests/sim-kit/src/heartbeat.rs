@@ -3,6 +3,8 @@
 //! A heartbeat is a zero byte on standard error, and is sent only if `TINYKV_HEARTBEAT` is set. Invariant: nothing
 //! here affects a run.
 
+#![allow(clippy::disallowed_types, reason = "the time decides only whether to send a heartbeat")]
+
 use std::cell::Cell;
 use std::io::{Write, stderr};
 use std::sync::LazyLock;
@@ -17,7 +19,6 @@ thread_local! {
 }
 
 /// Notes a step of a simulation or of a checker.
-#[allow(clippy::disallowed_methods, reason = "the time decides only whether to send a heartbeat")]
 pub(crate) fn beat() {
     if *IS_WANTED && LAST.get().is_none_or(|last| last.elapsed() >= INTERVAL) {
         LAST.set(Some(Instant::now()));

@@ -123,6 +123,7 @@ async fn forward(
 }
 
 /// Buffers without a limit, so that the sender cannot tell how far its data has come.
+#[allow(clippy::disallowed_methods, reason = "HTTP/2 flow control bounds the delayed bytes")]
 async fn copy_slowly(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,

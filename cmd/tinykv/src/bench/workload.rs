@@ -81,6 +81,7 @@ impl Workload {
     }
 
     /// What a client does next.
+    #[allow(clippy::disallowed_methods, reason = "this run is never replayed")]
     pub fn draw(&self, records: &Records) -> Step {
         let mut random = rand::rng();
         let count = records.whole.load(Ordering::Relaxed);

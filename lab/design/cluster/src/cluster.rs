@@ -223,6 +223,7 @@ pub fn signal(directory: &Directory, member: Member, signal: Signal) -> Result<b
 }
 
 /// Sends SIGKILL to the members, waits for their exits, and returns how many were running.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 pub fn kill(directory: &Directory, members: &[Member]) -> Result<usize> {
     let mut killed = 0;
     for member in members {

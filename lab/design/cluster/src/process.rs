@@ -20,6 +20,7 @@ use crate::member::Member;
 use crate::{gateway, node};
 
 /// Runs a member in this process, until it fails or is killed.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 pub async fn run(directory: Directory, member: Member) -> Result<()> {
     let manifest = directory.manifest()?;
     let lock = File::create(directory.file(member, "lock"))?;
@@ -66,6 +67,7 @@ pub fn open_engine(path: &Path) -> Result<FileEngine> {
 }
 
 /// A killed predecessor may release its port and its files a moment after its lock.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 fn with_retries<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T, E> {
     let deadline = Instant::now() + Duration::from_millis(500);
     loop {

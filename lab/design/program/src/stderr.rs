@@ -33,6 +33,7 @@ pub struct Stderr {
 
 impl Stderr {
     /// With `is_shown`, prints each line at once instead of keeping it.
+    #[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
     pub fn new(is_shown: bool) -> Checked<Self> {
         let (reader, writer) = pipe().map_err(cannot_start)?;
         let (sender, last_lines) = channel();

@@ -27,6 +27,7 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
+    #[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
     pub fn start() -> io::Result<Self> {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", LEADER]).process_group(0);

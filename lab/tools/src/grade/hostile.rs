@@ -221,6 +221,7 @@ fn check_python(python: &Language, tester: &Path, targets: &Targets, tally: &mut
 }
 
 /// Kills a launcher whose job has printed `looping`. The output then ends only if no process of the job is left.
+#[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
 fn ends_with_its_launcher(mut command: Command) -> io::Result<bool> {
     let mut launcher = command.stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(launcher.stdout.take().expect("invariant: stdout is piped")).lines();

@@ -98,6 +98,7 @@ impl Measured<'_> {
     }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
 fn passes_within(mut command: Command, limit: Duration) -> io::Result<bool> {
     let mut child = command.spawn()?;
     let mut stdout = child.stdout.take().expect("invariant: stdout is piped");

@@ -86,6 +86,7 @@ pub fn run(tests: Vec<(Program, String)>, limit: Duration) -> Result<Run> {
 }
 
 /// Starts the tests in order, and reports each outcome as soon as it is known. `report` may print.
+#[allow(clippy::disallowed_methods, reason = "one result for each test")]
 pub fn run_each(
     tests: Vec<(Program, String)>,
     limit: Duration,

@@ -44,6 +44,7 @@ pub struct Outcome {
 }
 
 /// Runs the test at `path`, for `limit` at the most.
+#[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
 pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
     let failed = |error: std::io::Error| Error::Cargo(format!("{path}: {error}"));
     let (reader, writer) = pipe().map_err(failed)?;
@@ -94,6 +95,7 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
 }
 
 /// Runs a test on the terminal, and returns whether it passed. It has no time limit: a pager or a debugger may hold it.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 pub fn show(program: &Program, path: &str) -> Result<bool> {
     let failed = |error: std::io::Error| Error::Cargo(format!("{path}: {error}"));
     let arguments = ["--exact", path, "--nocapture", "--test-threads", "2"];

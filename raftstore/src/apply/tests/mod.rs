@@ -39,6 +39,7 @@ struct Applier {
 
 impl Applier {
     /// The worker of a store that has no record of the region.
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     fn new() -> Self {
         let store = Fixture::new();
         store.open_mailbox();

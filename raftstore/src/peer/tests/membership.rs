@@ -66,6 +66,7 @@ fn conf_change_v2(changes: &[(ConfChangeType, u64)]) -> AdminRequest {
     AdminRequest { cmd_type: AdminCmdType::ChangePeerV2 as i32, change_peer_v2, ..Default::default() }
 }
 
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 #[test]
 fn leader_proposes_only_changes_that_keep_its_vote_3b() {
     let demote = |id| (AddLearnerNode, id);

@@ -29,6 +29,7 @@ fn waiting_leader(responses: &Responses) -> (Peer, u64) {
 }
 
 /// The error of a split whose ids arrive after the region's version has increased by `increase`.
+#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
 fn split_error(mut peer: Peer, ids: SplitIds, increase: u64) -> Refusal {
     let ((sender, response), mut effects) = (mpsc::channel(), Effects::default());
     let callback = Box::new(move |result| drop(sender.send(result)));

@@ -118,6 +118,7 @@ mod tests {
     use super::*;
     use crate::message::Waiting;
 
+    #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[test]
     fn whoever_waits_for_what_a_snapshot_covers_is_not_told_that_it_is_lost() {
         let (told, answers) = mpsc::channel();

@@ -2,6 +2,8 @@
 //!
 //! Calls block, so a test needs the multi-threaded runtime. An exception or a console error in the page fails the test.
 
+#![allow(clippy::disallowed_types, reason = "a real browser runs in real time")]
+
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};

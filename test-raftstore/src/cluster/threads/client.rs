@@ -22,6 +22,7 @@ const OPERATION_TIMEOUT: Duration = TICK.saturating_mul(20);
 const BACK_OFF: Duration = Duration::from_millis(5);
 
 /// Works until the work is done or taken away.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 pub fn run<E: Engine>(shared: &Arc<Shared<E>>, work: Work, stop: &AtomicBool) -> Work {
     let mut client = Client::new(work.client(), shared.rng(work.client()));
     client.work = Some(work);
@@ -47,6 +48,7 @@ pub fn run<E: Engine>(shared: &Arc<Shared<E>>, work: Work, stop: &AtomicBool) ->
 }
 
 /// All attempts of one operation.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 fn attempt<E: Engine>(shared: &Shared<E>, client: &mut Client, operation: &Operation) -> Outcome {
     let deadline = Instant::now() + OPERATION_TIMEOUT;
     while Instant::now() < deadline {
@@ -73,6 +75,7 @@ fn attempt<E: Engine>(shared: &Shared<E>, client: &mut Client, operation: &Opera
     Outcome::Failed
 }
 
+#[allow(clippy::disallowed_methods, reason = "one message for each request")]
 fn call<E: Engine>(router: &Router<E>, region: &Region, store: u64, operation: &Operation, deadline: Instant) -> Reply {
     let header = header(region, store);
     let (replies, answered) = channel();

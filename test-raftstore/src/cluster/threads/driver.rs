@@ -25,6 +25,7 @@ use crate::sim::lab::{count_bytes, read_raw};
 use crate::verdict::{Failure, FailureKind};
 
 impl<E: LabEngine> Driver for ThreadCluster<E> {
+    #[allow(clippy::disallowed_methods, reason = "it waits in real time")]
     fn advance(&mut self, ticks: u64) -> Step {
         for _ in 0..ticks {
             self.check_alive()?;

@@ -56,6 +56,7 @@ pub struct ThreadNetwork<E: Engine> {
 
 impl<E: Engine> ThreadNetwork<E> {
     /// A network without faults and without stores.
+    #[allow(clippy::disallowed_methods, reason = "Raft's flow control bounds the messages")]
     pub fn new(rng: SeededRng) -> Self {
         let (messages, arriving) = channel();
         let links = Arc::new(Mutex::new(Network::new(LinkQuality::CLEAN, rng)));

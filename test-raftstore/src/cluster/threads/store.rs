@@ -126,6 +126,7 @@ fn open<E: LabEngine>(folder: &Path) -> raftstore::Result<Engines<Cut<E>>> {
 }
 
 /// A thread that was at work in the store when it crashed lets go of its engines a moment later.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 fn open_engine<E: LabEngine>(folder: &Path, name: &str) -> storage::Result<E> {
     for _ in 0..PATIENCE {
         match E::open(folder, name) {

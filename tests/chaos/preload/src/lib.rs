@@ -32,6 +32,7 @@ static SETTINGS: LazyLock<&Settings> = LazyLock::new(|| {
     }
 });
 
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 fn delayed_sync(system_call: c_long, file: c_int) -> c_int {
     static FIRST_SYNC: LazyLock<Instant> = LazyLock::new(Instant::now);
     let started = Instant::now();

@@ -10,6 +10,8 @@
 //! - an operation of unknown outcome is taken only directly before one that observes what it wrote. Further ahead it
 //!   could be moved there, since it never returns; before a write it could be left out.
 
+#![allow(clippy::disallowed_types, reason = "the search never iterates over its hash set")]
+
 use std::collections::{BTreeMap, HashSet};
 
 use super::linearized_set::LinearizedSet;

@@ -67,6 +67,7 @@ pub struct Watchdog(Arc<Mutex<Option<Call>>>);
 
 impl Watchdog {
     /// Watches the calling thread, which must live as long as the process.
+    #[allow(clippy::disallowed_methods, reason = "the channel carries at most one message")]
     pub fn start(reporter: Reporter) -> Result<Self> {
         let (thread, call) = (Watched::current()?, Arc::default());
         let watchdog = Self(Arc::clone(&call));
@@ -85,6 +86,7 @@ impl Watchdog {
         result
     }
 
+    #[allow(clippy::disallowed_methods, reason = "it waits in real time")]
     fn run(&self, thread: &Watched, reporter: &Reporter) -> ! {
         while !thread::has_aborted() {
             // A process in the foreground has no log, and the engines report a failing disk.

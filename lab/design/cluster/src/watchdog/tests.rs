@@ -64,6 +64,7 @@ fn a_stack_overflow_is_reported_with_its_function() {
     assert!(failure.starts_with("a stack overflow in your store:") && failure.contains("::recurse\n"), "{failure}");
 }
 
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 #[test]
 fn a_call_that_waits_beyond_its_limit_is_no_loop() {
     assert_eq!(failure_of(|| std::thread::sleep(7 * PERIOD)), None);

@@ -81,6 +81,7 @@ pub fn has_aborted() -> bool {
 
 /// The backtrace of the aborted thread. Capturing it allocates, which can block that thread or crash the process if the
 /// signal has interrupted the allocator.
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 pub fn backtrace() -> Option<String> {
     WANTS_BACKTRACE.store(true, Ordering::SeqCst);
     (0..BACKTRACE_POLLS).find_map(|_| {
@@ -89,6 +90,7 @@ pub fn backtrace() -> Option<String> {
     })
 }
 
+#[allow(clippy::disallowed_methods, reason = "it waits in real time")]
 extern "C" fn on_abort(_signal: libc::c_int) {
     // SAFETY: `alarm` has no preconditions.
     unsafe { libc::alarm(EXIT_SECONDS) };

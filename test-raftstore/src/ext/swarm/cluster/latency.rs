@@ -121,6 +121,7 @@ struct Writer {
 }
 
 impl Writer {
+    #[allow(clippy::disallowed_methods, reason = "one message for each request")]
     fn step(&mut self, sim: &mut Simulation, region: &Region, needs_one_term: bool) -> Result<(), Broken> {
         self.has_seen_leader |= leader_of(sim, region).is_some();
         let term = sim.view.region(region.id).map(|peer| peer.term).max().unwrap_or(0);

@@ -67,6 +67,7 @@ pub(super) struct StalledDisks {
 }
 
 impl StalledDisks {
+    #[allow(clippy::disallowed_methods, reason = "one message for each request")]
     pub(super) fn new(pace: Pace) -> Self {
         let (served, responses) = (BTreeSet::new(), channel());
         Self { pace, phase: Phase::Before, stall: None, earlier: None, next_write_ms: 0, served, responses }
