@@ -365,6 +365,10 @@ bench-faults: $(benchmarked) setup-go ## compare the longest gap and the p99 wit
 bench-catch-up: $(benchmarked) ## measure a store's return over a limited link, and its cost to other regions and stores (MEGABYTES=240 REGIONS=8; LINK=12 in MiB/s)
 	$(bench) catch-up
 
+.PHONY: bench-history
+bench-history: $(benchmarked) ## measure every read after every history, MVCC scans and batch gets (PARTS=matrix,scan,store,batch LENGTH=1000)
+	$(bench) history
+
 .PHONY: bench-chart
 bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)
 	@bash scripts/bench-chart.sh "$(or $(OUT),$(error OUT is required. Example: make bench-etcd bench-txn bench-chart OUT=target/bench))" docs/reference/performance.svg

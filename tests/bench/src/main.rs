@@ -10,6 +10,7 @@ mod clients;
 mod common;
 mod compare;
 mod faults;
+mod history;
 mod large;
 mod multi_raft;
 mod soak;
@@ -29,6 +30,7 @@ async fn main() {
         "client" => clients::run().await,
         "etcd" => compare::etcd().await,
         "faults" => faults::run().await,
+        "history" => history::run().await,
         "large" => large::run().await,
         "raftstore" => multi_raft::run().await,
         "reads" => compare::reads().await,
