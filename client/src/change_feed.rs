@@ -26,7 +26,7 @@ use crate::cluster::Client;
 use crate::feed_hold::FeedHold;
 use crate::stores::Stores;
 
-/// The memory for changes that are not yet resolved. A larger backlog takes several passes.
+/// The memory for changes that are not yet resolved. It doubles with each pass over a larger backlog.
 const BUFFER_BYTES: usize = 128 << 20;
 /// The bytes of changes that are received while a batch waits for the reader.
 const READ_AHEAD: usize = 1 << 20;
@@ -185,8 +185,7 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(sender: Sender<Stores>, mut feed: Feed) -> Self {
-        feed.set_buffer_limit(BUFFER_BYTES);
+    fn new(sender: Sender<Stores>, feed: Feed) -> Self {
         let due = feed.waiting().map(|start| (Instant::now(), start.clone())).collect();
         let (to_self, arrivals) = mpsc::channel(MESSAGES);
         let (streams, placing, resolving) = Default::default();
@@ -197,16 +196,19 @@ impl Driver {
     async fn run(mut self, to: &mpsc::Sender<Result<Changes>>) -> Result<()> {
         let mut rounds = tokio::time::interval(PATIENCE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.feed.set_buffer_limit(BUFFER_BYTES);
+        let mut unresolved_bytes = 0;
         loop {
             let is_unread = to.capacity() == 0;
             if !is_unread && let Some(changes) = self.feed.next_changes() {
                 let _dropped = to.try_send(Ok(changes));
+                unresolved_bytes = self.feed.buffered_bytes();
                 continue;
             }
             if self.feed.rewind() {
                 self = Self::new(self.sender, self.feed);
             }
-            let receives = !is_unread || self.feed.buffered_bytes() < READ_AHEAD;
+            let receives = !is_unread || self.feed.buffered_bytes() < unresolved_bytes + READ_AHEAD;
             let full_stream = self.streams.values().find(|stream| stream.capacity() == 0).cloned();
             let next_attempt = if full_stream.is_none() { self.place() } else { None };
             tokio::select! {

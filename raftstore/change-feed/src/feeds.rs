@@ -23,9 +23,12 @@ use raftstore::event::{ChangeCause, DataChange, EventKind, RegionEvent};
 use crate::{
     Open,
     errors::{busy, congested, gone},
-    records::records,
+    records::{Record, records},
     subscription::{Address, History, Subscription, Ticket, Wanted},
 };
+
+/// The most bytes of entries that wait for the snapshots of all subscriptions.
+const HELD_BYTES: usize = 64 << 20;
 
 /// Something for a client.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +64,7 @@ pub struct Feeds<H> {
     by_address: BTreeMap<Address, u64>,
     by_region: BTreeMap<u64, BTreeSet<u64>>,
     last: u64,
+    held_bytes: usize,
     told: Vec<Told>,
     /// Regions that have lost their last subscription.
     abandoned: BTreeSet<u64>,
@@ -71,7 +75,7 @@ impl<H: History> Feeds<H> {
     pub fn new(history: H) -> Self {
         let (subscriptions, by_address, by_region) = Default::default();
         let (told, abandoned) = Default::default();
-        Self { history, subscriptions, by_address, by_region, last: 0, told, abandoned }
+        Self { history, subscriptions, by_address, by_region, last: 0, held_bytes: 0, told, abandoned }
     }
 
     /// Begins a subscription. Its region has to be followed from now on, and then read. `None` if it is refused. Whatever is `kept` for it is dropped
@@ -174,6 +178,15 @@ impl<H: History> Feeds<H> {
         for number in numbers.clone() {
             let Some(subscription) = self.subscriptions.get_mut(&number) else { continue };
             let to = subscription.wanted.address;
+            if subscription.is_waiting() {
+                if self.held_bytes >= HELD_BYTES {
+                    self.end(number, congested(region_id));
+                    continue;
+                }
+                let bytes: usize = changes.iter().map(|change| size_of::<Record>() + change.op.size_bytes()).sum();
+                subscription.held_bytes += bytes;
+                self.held_bytes += bytes;
+            }
             match subscription.take(index, &records, &self.history) {
                 Ok(Some(rows)) if rows.is_empty() => {}
                 Ok(Some(rows)) => self.tell(to, News::Rows { index, rows }),
@@ -187,6 +200,7 @@ impl<H: History> Feeds<H> {
     pub fn begin(&mut self, number: u64, index: u64, locks: Vec<(Bytes, Open)>) {
         let Some(subscription) = self.subscriptions.get_mut(&number) else { return };
         let to = subscription.wanted.address;
+        self.held_bytes -= std::mem::take(&mut subscription.held_bytes);
         match subscription.begin(index, locks, &self.history) {
             Ok(entries) => entries.into_iter().for_each(|(index, rows)| self.tell(to, News::Rows { index, rows })),
             Err(error) => self.end(number, busy(&error)),
@@ -278,7 +292,8 @@ impl<H: History> Feeds<H> {
     }
 
     fn forget(&mut self, number: u64) -> Option<Address> {
-        let address = self.subscriptions.remove(&number)?.wanted.address;
+        let Subscription { wanted: Wanted { address, .. }, held_bytes, .. } = self.subscriptions.remove(&number)?;
+        self.held_bytes -= held_bytes;
         self.by_address.remove(&address);
         if let Some(others) = self.by_region.get_mut(&address.region_id) {
             others.remove(&number);

@@ -126,6 +126,8 @@ pub(crate) struct Subscription {
     scanned: u64,
     locks: OpenLocks,
     resolved: u64,
+    /// The size of the entries that wait for its snapshot.
+    pub(crate) held_bytes: usize,
     /// Gone with the subscription.
     alive: Arc<dyn Any + Send + Sync>,
 }
@@ -133,7 +135,7 @@ pub(crate) struct Subscription {
 impl Subscription {
     pub(crate) fn new(wanted: Wanted, kept: impl Any + Send + Sync) -> Self {
         let (stage, locks) = (Stage::Waiting(Vec::new()), OpenLocks::default());
-        Self { wanted, stage, scanned: 0, locks, resolved: 0, alive: Arc::new(kept) }
+        Self { wanted, stage, scanned: 0, locks, resolved: 0, held_bytes: 0, alive: Arc::new(kept) }
     }
 
     pub(crate) fn ticket(&self, number: u64) -> Ticket {

@@ -24,8 +24,8 @@ enum Item {
 #[derive(Default)]
 pub(super) struct Backlog {
     queue: VecDeque<Item>,
-    /// The number of resolved timestamps in `queue`.
-    queued_resolved: usize,
+    /// The items of `queue` that must be sent before `latest` joins it.
+    until_resolved: usize,
     /// The resolved timestamps that are not yet in `queue`, by request and region.
     latest: BTreeMap<(u64, u64), u64>,
     /// The memory of the events in `queue`.
@@ -56,7 +56,6 @@ impl Backlog {
         for ((request_id, region_id), ts) in resolved {
             batches.entry((request_id, ts)).or_default().push(region_id);
         }
-        self.queued_resolved += batches.len();
         for ((request_id, ts), regions) in batches {
             self.queue.push_back(Item::Resolved(ResolvedTs { regions, ts, request_id }));
         }
@@ -65,12 +64,14 @@ impl Backlog {
     /// Removes the next message.
     pub(super) fn pop(&mut self) -> Option<ChangeDataEvent> {
         // Waiting for an empty queue instead would starve a client that never quite catches up.
-        if self.queued_resolved == 0 {
+        if self.until_resolved == 0 && !self.latest.is_empty() {
             let latest = std::mem::take(&mut self.latest);
             self.queue_resolved(latest);
+            self.until_resolved = self.queue.len();
         }
         let (mut message, before) = (ChangeDataEvent::default(), self.bytes);
         loop {
+            self.until_resolved = self.until_resolved.saturating_sub(1);
             match self.queue.pop_front()? {
                 Item::Event { event, bytes, .. } => {
                     self.bytes -= bytes;
@@ -78,7 +79,6 @@ impl Backlog {
                 }
                 // Clients expect it in a message of its own.
                 Item::Resolved(resolved) => {
-                    self.queued_resolved -= 1;
                     message.resolved_ts = Some(resolved);
                     break;
                 }
@@ -120,9 +120,21 @@ mod tests {
             let message = backlog.pop().unwrap();
             received = message.events.last().map_or(received, |event| event.index);
             resolved_ts = message.resolved_ts.map_or(resolved_ts, |resolved| resolved.ts);
-            assert!(resolved_ts <= received && backlog.queued_resolved <= 1);
+            let queued = backlog.queue.iter().filter(|item| matches!(item, Item::Resolved(_))).count();
+            assert!(resolved_ts <= received && queued <= 1);
         }
         assert!(resolved_ts > 800, "{resolved_ts}");
+    }
+
+    #[test]
+    fn subscriptions_that_keep_ending_do_not_starve_the_others() {
+        let (mut backlog, error) = (Backlog::default(), Some(event::Event::Error(Default::default())));
+        let sent = (1..100).filter_map(|ts| {
+            (1..=2).for_each(|request_id| backlog.resolve(resolved(request_id, ts)));
+            backlog.push(Event { request_id: 2, region_id: 2, index: 0, event: error.clone() }, 0, ());
+            backlog.pop()?.resolved_ts.filter(|resolved| resolved.request_id == 1)
+        });
+        assert!(sent.count() >= 3);
     }
 
     #[test]

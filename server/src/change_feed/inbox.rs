@@ -3,9 +3,10 @@
 //! The events of a region come from the thread that works for its peer, and so does the word that they are complete up to some place. So either is in the right
 //! order here without anybody waiting.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use change_feed::{Address, Open, Wanted};
@@ -21,7 +22,7 @@ pub(super) enum Input {
     /// A client has opened a stream.
     Opened { stream: u64, outlet: Outlet },
     /// It wants to know of a region as it was at this epoch, from a timestamp on. The subscription has its place as long as there is one.
-    Subscribe { wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held, permit: OwnedSemaphorePermit },
+    Subscribe { wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held, permit: Option<OwnedSemaphorePermit> },
     /// It has enough of one.
     Unsubscribe(Address, OwnedSemaphorePermit),
     /// It is gone.
@@ -50,16 +51,22 @@ pub(super) struct Inbox {
     memory: Arc<Memory>,
     /// How many subscriptions there are.
     subscriptions: AtomicUsize,
+    missed: Mutex<BTreeSet<u64>>,
 }
 
 impl Inbox {
     pub(super) fn new(inputs: Sender<Input>, memory: Arc<Memory>) -> Self {
-        Self { inputs, memory, subscriptions: AtomicUsize::new(0) }
+        Self { inputs, memory, subscriptions: AtomicUsize::new(0), missed: Mutex::default() }
     }
 
     /// When the worker has ended, nobody cares any more.
     pub(super) fn put(&self, input: Input) {
         let _over = self.inputs.send(input);
+    }
+
+    /// The regions for which an [`Input::Missed`] is queued. One is enough, because it ends all their subscriptions.
+    pub(super) fn missed(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.missed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn memory(&self) -> &Arc<Memory> {
@@ -87,9 +94,13 @@ impl EventSubscriber for Inbox {
             }
             _ => 0,
         };
-        self.put(match self.memory.hold(None, bytes) {
-            Some(held) => Input::Event(event.clone(), held),
-            None => Input::Missed { region_id: event.region_id },
-        });
+        if let Some(held) = self.memory.hold(None, bytes) {
+            return self.put(Input::Event(event.clone(), held));
+        }
+        // Locked until it is queued, so that no later input of the region gets ahead of it.
+        let mut missed = self.missed();
+        if missed.insert(event.region_id) {
+            self.put(Input::Missed { region_id: event.region_id });
+        }
     }
 }

@@ -12,7 +12,7 @@ use change_feed::errors::congested;
 use proto::cdcpb::changedata_server::ChangeData;
 use proto::cdcpb::event::Event as What;
 use proto::cdcpb::{ChangeDataRequest, Event};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::{Inbox, Input};
@@ -27,7 +27,7 @@ const FEATURES: [&str; 1] = ["stream-multiplexing"];
 const SUBSCRIPTIONS: usize = 1 << 18;
 /// A subscription counts once more for each this many bytes of its keys.
 const KEY_BYTES: usize = 2 << 10;
-/// The requests of a stream that may wait for the worker or for their regions. Flow control holds back the others.
+/// The subscriptions of a stream that may wait for their regions, and its cancellations that may wait for the worker.
 const IN_PROGRESS: usize = 512;
 /// How long a request waits for its client to read earlier errors.
 const OVER_QUOTA_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,21 +56,35 @@ impl ChangeDataService {
         inbox.put(Input::Opened { stream, outlet: outlet.clone() });
         tokio::spawn(async move {
             let mut requests = Incoming::of(request);
-            let in_progress = Arc::new(Semaphore::new(IN_PROGRESS));
+            let [unsubscribing, opening] = [(); 2].map(|()| Arc::new(Semaphore::new(IN_PROGRESS)));
+            // Subscriptions wait here, where their places bound them. Left to flow control, thousands of tiny unread
+            // frames would make HTTP/2 close the connection.
+            let (accept, mut accepted) = mpsc::channel(SUBSCRIPTIONS);
             let hears_all = async {
                 while let Ok(Some((request, _taken))) = requests.next().await {
-                    let Ok(permit) = in_progress.clone().acquire_owned().await else { return };
+                    let Ok(permit) = unsubscribing.clone().acquire_owned().await else { return };
                     if tokio::time::timeout(OVER_QUOTA_TIMEOUT, outlet.within_quota()).await.is_err() {
                         return outlet.evict();
                     }
                     match look_at(request, stream, cluster_id, permit, |count| places.hold(client, count)) {
-                        Ok(input) => input.into_iter().for_each(|input| inbox.put(input)),
+                        Ok(Some(input)) => drop(accept.send(input).await),
+                        Ok(None) => {}
                         Err(refusal) => outlet.send_error(*refusal),
                     }
                 }
             };
+            let forward = async {
+                while let Some(mut input) = accepted.recv().await {
+                    if let Input::Subscribe { permit, .. } = &mut input {
+                        *permit = opening.clone().acquire_owned().await.ok();
+                        outlet.within_quota().await;
+                    }
+                    inbox.put(input);
+                }
+            };
             tokio::select! {
                 () = hears_all => {}
+                () = forward => {}
                 () = outlet.closed() => {}
                 () = stop.stopped() => {}
             }
@@ -80,7 +94,7 @@ impl ChangeDataService {
     }
 }
 
-/// What a request means; `None` if nothing. A subscription needs a `place`.
+/// What a request means; `None` if nothing. A subscription needs a `place`, and a cancellation keeps `permit`.
 fn look_at(
     mut request: ChangeDataRequest,
     stream: u64,
@@ -96,7 +110,7 @@ fn look_at(
     let count = 1 + (request.start_key.len() + request.end_key.len()) / KEY_BYTES;
     match Parsed::parse(request, stream, cluster_id) {
         Ok(Parsed::Subscribe { wanted, epoch, since }) => match place(count) {
-            Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place, permit })),
+            Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place, permit: None })),
             None => refused(congested(region_id)),
         },
         Ok(Parsed::Unsubscribe(address)) => Ok(Some(Input::Unsubscribe(address, permit))),

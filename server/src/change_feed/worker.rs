@@ -138,7 +138,10 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
                 self.clients.outlets.remove(&stream);
             }
             Input::Event(event, _held) => self.feeds.on_event(&event),
-            Input::Missed { region_id } => self.feeds.missed(region_id),
+            Input::Missed { region_id } => {
+                self.inbox.missed().remove(&region_id);
+                self.feeds.missed(region_id);
+            }
             Input::Begin { number, index, locks } => self.feeds.begin(number, index, locks),
             Input::Initialized { number } => self.feeds.initialized(number),
             Input::Failed { number, error } => self.feeds.end(number, error),

@@ -124,15 +124,15 @@ fn a_store_of_another_cluster_at_a_stale_address_does_not_end_the_feed() {
 #[test]
 fn a_backlog_beyond_the_buffer_limit_is_delivered_once_and_in_whole_transactions() {
     // The first limit is less than one transaction.
-    for limit in [1, 5000] {
+    for (limit, most_passes) in [(1, 16), (5000, 3)] {
         let (mut feed, mut delivered) = (Feed::new(7, (Bytes::new(), Bytes::new()), 10, false), Vec::new());
         feed.set_buffer_limit(limit);
-        loop {
+        for pass in 0..most_passes {
             for (id, range, key) in [(2, ("", "m"), "a"), (3, ("m", ""), "z")] {
                 let (_, request) = feed.subscribe(&range.0.into(), region(id, range)).unwrap();
                 for commit_ts in (0..50).map(|n| 11 + n * 7 % 50).filter(|ts| *ts > request.checkpoint_ts) {
                     feed.take(committed(request.request_id, key, commit_ts));
-                    assert!(feed.buffered_bytes() <= limit.max(500) && !feed.rewind());
+                    assert!(feed.buffered_bytes() <= (limit << pass).max(500) && !feed.rewind());
                 }
                 feed.take(resolved(request.request_id, 99));
             }

@@ -157,8 +157,6 @@ impl Connection {
     pub(crate) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
         if self.feed.rewind() {
             self.streams.clear();
-            // Simulated scans are too slow for many passes.
-            self.feed.set_buffer_limit(usize::MAX);
         }
         for start in self.feed.waiting().cloned().collect::<Vec<_>>() {
             let Some(region) = sender.locate_part(&start).await? else { continue };
