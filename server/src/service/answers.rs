@@ -30,6 +30,8 @@ use crate::metrics::Metrics;
 const SMALL: usize = 1 << 10;
 /// The most that a growing answer takes ahead of its need, so that a scan need not lock the shared quota for each pair.
 const AHEAD: usize = 16 << 10;
+/// The limit of [`Inline`].
+const INLINE_BYTES: usize = 1 << 20;
 /// What a pair takes beside its bytes.
 const PAIR: usize = size_of::<KvPair>();
 
@@ -107,6 +109,12 @@ impl AnswerRoom {
         if self.is_abandoned.load(Ordering::Relaxed) { Err(storage::Error::Stopped) } else { Ok(()) }
     }
 
+    /// Forgets an attempt that is about to be repeated.
+    pub(super) fn restart(&self) {
+        self.clear();
+        self.keys.clear();
+    }
+
     fn clear(&self) {
         self.bytes.store(0, Ordering::Relaxed);
         let held = self.held.swap(0, Ordering::Relaxed);
@@ -146,6 +154,15 @@ impl MemoryQuota for AnswerRoom {
     fn check_wanted(&self) -> storage::Result<()> {
         self.keys.add_examined();
         self.check_awaited()
+    }
+}
+
+/// The quota of a read on a network thread. A large response fails with `ManyRecords`, and is read again in the pool.
+pub(super) struct Inline(pub(super) Arc<AnswerRoom>);
+
+impl MemoryQuota for Inline {
+    fn take(&self, bytes: usize) -> storage::Result<()> {
+        if self.0.bytes() > INLINE_BYTES { Err(storage::Error::ManyRecords) } else { self.0.take(bytes) }
     }
 }
 

@@ -26,6 +26,11 @@ impl KeyCount {
         self.examined.store(self.examined.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
+    pub(super) fn clear(&self) {
+        self.returned.store(0, Ordering::Relaxed);
+        self.examined.store(0, Ordering::Relaxed);
+    }
+
     /// Reports the larger count, because a query also examines the rows that it returns.
     pub(super) fn report(&self, sink: Option<&LoadSink>, region_id: u64) {
         if let Some(sink) = sink {

@@ -25,7 +25,7 @@ use storage::txn::command::AnyCommand as Command;
 use storage::txn::command::AnyCommand;
 use storage::txn::{TxnResponse, TxnStore};
 
-use super::answers::{AnswerRoom, Awaited};
+use super::answers::{AnswerRoom, Awaited, Inline};
 use super::read_load::LoadSink;
 use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, panics};
@@ -174,11 +174,6 @@ impl<S: AnyStorage> TxnCommands<S> {
                 Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
                 Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
                     Some(answer) => answer,
-                    None if is_small_batch_get(&request) => {
-                        let response = self.run_here(ctx, request, room).await;
-                        room.keys.report(self.load_sink.as_ref(), region_id);
-                        response
-                    }
                     None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
                     None if request.describe().keys.len() > INLINE_KEYS => {
                         Box::pin(self.run_aside(ctx, request, room.clone())).await
@@ -251,6 +246,14 @@ impl<S: AnyStorage> TxnCommands<S> {
 
     async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
         let walked = async {
+            if is_small_batch_get(&request) {
+                let quota = Inline(room.clone());
+                let mut running = pin!(self.store.try_run(ctx, request.clone(), &quota));
+                match poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await {
+                    Err(storage::Error::ManyRecords) => room.restart(),
+                    result => return result,
+                }
+            }
             let turn = self.walks.turn(room.client()).await?;
             let prepared = self.store.prepare(ctx, request).await?;
             let (_awaited, room) = (Awaited(&room), room.clone());
@@ -367,6 +370,22 @@ mod tests {
             let room = memory.room(None);
             assert_eq!(futures_util::poll!(commands.run(request, &room)).is_pending(), waits, "{keys} keys");
         }
+    }
+
+    #[tokio::test]
+    async fn a_batch_get_of_large_values_moves_to_the_pool_and_is_charged_once() {
+        let (engine, mut records, key) = (MemEngine::new(), WriteBatch::new(), Key::new(b"k"));
+        records.put(Cf::Write, key.at(2), Write::new(WriteKind::Put, 1).encode_to_vec());
+        records.put(Cf::Default, key.at(1), vec![0; 400 << 10]);
+        engine.write(records, Durability::Sync).unwrap();
+        let (commands, ..) = slow(engine);
+        let all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
+        let request = BatchGetRequest { keys: vec!["k".into(); 4], version: 9, ..Default::default() };
+        let room = AnswerMemory::new(64 << 20, &Metrics::new()).room(None);
+        let mut response = commands.run(request, &room);
+        assert!(futures_util::poll!(&mut response).is_pending());
+        drop(all_turns);
+        assert_eq!((response.await.pairs.len(), room.bytes() / (400 << 10)), (4, 4));
     }
 
     #[tokio::test]

@@ -16,8 +16,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use super::shares::Client;
 use crate::blocking::in_pool;
 
-/// A batch get of up to this many keys runs on the calling thread. It takes less than a millisecond, and on a busy
-/// machine a low-priority thread may wait a hundred times as long for a core.
+/// A batch get of up to this many keys runs on the calling thread. It usually takes less than a millisecond, and on a
+/// busy machine a low-priority thread may wait a hundred times as long for a core.
 pub(super) const INLINE_GETS: usize = 128;
 /// Walks of one connection that run at a time.
 pub(super) const AT_A_TIME: usize = 8;

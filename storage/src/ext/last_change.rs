@@ -4,14 +4,14 @@
 //! command's finished changes, under its latches, so commands know nothing of them.
 //!
 //! Invariant: no put or delete lies between a record and its pointer. Deleting records cannot break that, because a
-//! reader seeks to the pointer and expects nothing there. A commit below existing records can, such as that of a
-//! secondary key after another transaction's rollback, so it corrects their pointers in the same write.
+//! reader seeks to the pointer and expects nothing there. A commit below existing records can, so it corrects
+//! their pointers in the same write. That is rare, because a record gets no pointer across an older prewrite.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 
-use crate::mvcc::{Key, StoredWrite, Write, count_record, split_versioned};
+use crate::mvcc::{Key, Lock, StoredWrite, Write, count_record, split_versioned};
 use crate::{Cf, Cursor, Features, Modify, Reader, Result};
 
 /// Returns `changes` with pointers, and with the stored records whose pointers they would make wrong.
@@ -32,6 +32,11 @@ pub(super) fn link(features: &Features, reader: &impl Reader, mut changes: Vec<M
     for change in &mut changes {
         let Some((key, ts, _)) = write_record(change).filter(|(.., write)| !write.changes_value()) else { continue };
         let key = Key::from_encoded(key);
+        let lock = reader.get(Cf::Lock, key.encoded())?.map(|stored| Lock::parse(&stored)).transpose()?;
+        // Its commit would have to correct any number of pointers, and could exceed the size of a log entry.
+        if lock.is_some_and(|lock| lock.changes_value() && lock.start_ts < ts) {
+            continue;
+        }
         let added = versions.range((key.clone(), 0)..(key.clone(), ts)).next_back().map_or(0, |(_, ts)| *ts);
         let last_change = stored_change_below(reader, &key, ts)?.max(added);
         if let Modify::Put { value, .. } = change {
@@ -137,12 +142,17 @@ mod tests {
         let (keys, value) = (|| vec!["k".into()], || MvccTxn::new(&engine, 99).value(&Key::new(b"k")).unwrap());
         let mutations = vec![Mutation { key: "k".into(), value: "v".into(), ..Default::default() }];
         let prewrite = PrewriteRequest { mutations, primary_lock: "k".into(), start_version: 10, ..Default::default() };
+        let roll_back = |start_version| {
+            let rollback = BatchRollbackRequest { keys: keys(), start_version, ..Default::default() };
+            assert_eq!(block_on(store.run(&ctx, rollback, &Unlimited)).error, None);
+            let stored = engine.get(Cf::Write, &Key::new(b"k").at(start_version)).unwrap().unwrap();
+            StoredWrite::parse(&stored).unwrap().last_change
+        };
         block_on(store.run(&ctx, prewrite, &Unlimited));
-        let rollback = BatchRollbackRequest { keys: keys(), start_version: 50, ..Default::default() };
-        assert_eq!(block_on(store.run(&ctx, rollback, &Unlimited)).error, None);
+        assert_eq!(roll_back(50), None, "the prewrite may commit below it");
         let commit = CommitRequest { keys: keys(), start_version: 10, commit_version: 20, ..Default::default() };
         block_on(store.run(&ctx, commit, &Unlimited));
-        assert_eq!(value(), Some("v".into()));
+        assert_eq!((roll_back(60), value()), (Some(20), Some("v".into())));
         let flashback = FlashbackToVersionRequest { version: 5, start_ts: 30, commit_ts: 40, ..Default::default() };
         block_on(store.run_on_region(&ctx, flashback));
         assert_eq!(value(), None);

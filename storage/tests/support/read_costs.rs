@@ -53,7 +53,10 @@ proptest! {
                 is_locked.insert(key, true);
             }
         }
-        for (start, end, limit) in scans {
+        for (number, (start, end, limit)) in scans.into_iter().enumerate() {
+            if number == 30 {
+                table.engine.flush().unwrap();
+            }
             let mut expected = Vec::from_iter(is_locked.range(row(start.min(end))..row(start.max(end))).map(|(key, it)| (key, *it)));
             let (start_key, end_key, reverse, version) = (row(start), row(end), start > end, table.ts());
             if reverse {

@@ -153,7 +153,8 @@ impl<E: Engine> Cluster<E> {
 
     /// Rejects a store that could misread the cluster's data.
     pub(crate) fn check_store_format(&self, store_id: u64) -> Result<()> {
-        let (found, needed) = (self.store_format(store_id), self.ext.features.format);
+        let found = self.store_format(store_id);
+        let needed = if self.may_have_had_sixth(store_id) { format::SIXTH } else { self.ext.features.format };
         match found < needed {
             true => Err(Error::invalid(format!(
                 "store {store_id} supports data format {found}, but the cluster has format {needed}; run the same \
@@ -161,6 +162,20 @@ impl<E: Engine> Cluster<E> {
             ))),
             false => Ok(()),
         }
+    }
+
+    /// A scheduler recovery proves at most the fourth format. While every store that has been heard since supports the
+    /// sixth, the cluster may have had it, so a store without replicas must support it too.
+    fn may_have_had_sixth(&self, joining: u64) -> bool {
+        let is_heard = |id: &u64| {
+            self.stores.get(*id).is_ok_and(|store| store.meta.start_timestamp != 0 || store.last_heartbeat_ms.is_some())
+        };
+        let (heard, silent): (Vec<u64>, Vec<u64>) = self.regions.stores().into_iter().partition(is_heard);
+        let is_older = |id: &u64| self.store_format(*id) < format::SIXTH;
+        self.ext.features.format == format::FOURTH
+            && !silent.contains(&joining)
+            && silent.iter().any(is_older)
+            && !heard.iter().any(is_older)
     }
 
     /// The oversized regions that wait for exact splits to be allowed, and what would allow them.

@@ -115,3 +115,15 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
     assert!(error.contains("store 4 supports data format 2, but the cluster has format 6"), "{error}");
 }
+
+#[test]
+fn after_a_recovery_an_older_store_joins_only_if_another_member_is_as_old() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    // A recovery leaves such reports, for stores that have not started since.
+    (1..=4).for_each(|id| cluster.report_store(StoreReport { format: format::FOURTH, ..report(id) }).unwrap());
+    let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
+    assert!(error.contains("store 4 supports data format 4"), "{error}");
+    cluster.start_store(&Store { start_timestamp: 7, ..store(1) }, 0).unwrap();
+    cluster.start_store(&store(4), 0).unwrap();
+    assert!(problems(&cluster).contains("incomplete: reads of often locked keys"));
+}

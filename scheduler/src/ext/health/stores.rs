@@ -83,7 +83,10 @@ impl<E: Engine> Cluster<E> {
                     "keyspaces, exact splits, shared locks and pipelined transactions are off. So are region merges"
                 }
                 false if self.cluster_format() < proto::format::THIRD => "region merges are off",
-                false => "a scheduler recovery would discard all history",
+                false if self.cluster_format() < proto::format::FOURTH => {
+                    "a scheduler recovery would discard all history"
+                }
+                false => "reads of often locked keys stay slow",
             };
             problems.push(HealthProblem::new(
                 Kind::UpgradeIncomplete,

@@ -110,6 +110,9 @@ struct State {
     synced: BTreeMap<u64, (u64, u64)>,
 }
 
+/// Bounds `synced`, in which merged and removed regions stay. Forgetting a region costs one timestamp.
+const MAX_SYNCED: usize = 1 << 18;
+
 /// A commit that is pending until this is dropped.
 pub(crate) struct PendingCommit {
     /// The transaction is committed at this timestamp or later.
@@ -216,7 +219,11 @@ impl Concurrency {
             |state: &State| state.synced.get(&ctx.region_id) == Some(&leadership) && state.max_ts.is_known();
         if !is_current(&self.state()) {
             self.new_timestamp().await?;
-            self.state().synced.insert(ctx.region_id, leadership);
+            let synced = &mut self.state().synced;
+            if synced.len() >= MAX_SYNCED {
+                synced.clear();
+            }
+            synced.insert(ctx.region_id, leadership);
         }
         let mut state = self.state();
         let Some(max_ts) = state.max_ts.get(KeyScope::of(ctx.region_epoch)) else { return Ok(None) };
