@@ -356,13 +356,14 @@ bench-reads: $(benchmarked) ## compare lease reads with an empty RPC, ReadIndex 
 .PHONY: bench-txn
 bench-txn: $(benchmarked) setup-go ## compare transactions with raw requests and with etcd (PARTS=go,own,rust CLIENTS=1,64 SECONDS=3 REPEATS=3 BASELINE=dir; OUT=dir for txn.json)
 	$(bench) txn
+	cargo bench --profile optimized --workspace --bench txn
 
 .PHONY: bench-faults
 bench-faults: $(benchmarked) setup-go ## compare the longest gap and the p99 with etcd's in a leader's crash, a rolling restart and a member's return (PARTS=crash,restart,return RATE=500 MEGABYTES=1024 REPEATS=3 BASELINE=dir)
 	$(bench) faults
 
 .PHONY: bench-catch-up
-bench-catch-up: $(benchmarked) ## measure a store's return over a limited link, and its cost to other regions and stores (MEGABYTES=240 REGIONS=8; LINK=12 in MiB/s)
+bench-catch-up: $(benchmarked) ## measure a store's return over a limited link, and its cost to other regions and stores (MEGABYTES=240; LINK=12 in MiB/s)
 	$(bench) catch-up
 
 .PHONY: bench-history
@@ -378,7 +379,7 @@ bench-client: $(benchmarked) ## compare the project's client with the tikv-clien
 	$(bench) client
 
 .PHONY: bench-changes
-bench-changes: $(benchmarked) ## measure the throughput of a change feed, and its cost to writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
+bench-changes: $(benchmarked) ## measure a change feed's cost to writers, its throughput, its start and a stalled consumer (PARTS=cost,throughput,start,stalled SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000 REGIONS=1500,5000)
 	$(bench) changes
 
 .PHONY: bench-backup

@@ -10,7 +10,7 @@ lines() {
   git ls-files -z -- "$folder/"{src,tests,benches,examples}"/*.rs" "$folder/build.rs" | { grep -z "$@" || [[ $? == 1 ]]; } | xargs -0 -r cat | wc -l
 }
 
-readonly tests='/tests/\|/tests\.rs$\|/benches/\|_tests\.rs$'
+readonly tests='/tests/\|/tests\.rs$\|/benches/\|^tests/bench/\|_tests\.rs$'
 printf '%-24s %8s %8s %10s\n' crate code tests generated
 sum_code=0 sum_tests=0 sum_generated=0
 for manifest in */Cargo.toml */*/Cargo.toml lab/design/*/Cargo.toml lab/design/*/*/Cargo.toml; do

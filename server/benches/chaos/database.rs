@@ -14,6 +14,7 @@ use crate::Result;
 pub struct Database(pub Client);
 
 impl Database {
+    #[allow(clippy::disallowed_methods, reason = "applications use the default timeouts")]
     pub async fn connect(cluster: &Cluster) -> Result<Self> {
         Ok(Self(Client::connect(cluster.scheduler_addrs(), slog::Logger::root(slog::Discard, slog::o!())).await?))
     }

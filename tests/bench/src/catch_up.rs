@@ -2,8 +2,9 @@
 //!
 //! All settings are the defaults. One client writes to twelve other regions in turn, so a stall of any of them is a gap.
 //!
-//! Environment: `MEGABYTES` of the backlog (240), `REGIONS` that share it (8), `VALUE_BYTES` (65536), `WRITES` of each
-//! key (1), `LINK` in MiB/s (12), `PAUSE` of the client after each write (0.02), `SECONDS` to wait for the store (300).
+//! Environment: `MEGABYTES` of the backlog (240), `REGIONS` that share it (one per 32 MiB), `VALUE_BYTES` (65536),
+//! `WRITES` of each key (1), `LINK` in MiB/s (12), `PAUSE` of the client after each write (0.02), `SECONDS` to wait for
+//! the store (300).
 
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,8 @@ const OTHER_REGIONS: usize = 12;
 const WARM_UP: Duration = Duration::from_secs(2);
 /// How long the client's usual rate is measured, while the store is down.
 const BEFORE: Duration = Duration::from_secs(5);
+/// The time in which leaders move back to the store.
+const AFTER: Duration = Duration::from_secs(12);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 const MIB: f64 = (1 << 20) as f64;
 
@@ -51,6 +54,7 @@ pub async fn run() {
         }
     };
     let (sent, during) = ((link.carried() - carried) as f64, started..Instant::now());
+    let with_aftermath = started..pass(AFTER).await.end;
     let history = writer.stop().await;
     let (before, during) = (history.phase(&before), history.phase(&during));
 
@@ -63,7 +67,8 @@ pub async fn run() {
     let share = 100.0 * during.operations_per_second / before.operations_per_second;
     report.push("their rate during the catch-up", share, "%", Goal::AtLeast(80.0));
     report.push("their longest gap before", before.gap_millis, "ms", Goal::None);
-    report.push("their longest gap during the catch-up", during.gap_millis, "ms", Goal::AtMost(500.0));
+    let gap = history.phase(&with_aftermath).gap_millis;
+    report.push("their longest gap during and after the catch-up", gap, "ms", Goal::AtMost(500.0));
     report.push("failed writes", history.errors as f64, "", Goal::AtMost(0.0));
     report.push("resident memory of a healthy store before", quantile(usual_memory, 1.0), "MiB", Goal::None);
     report.push("its largest growth", growth, "MiB", Goal::AtMost(100.0));
@@ -76,8 +81,10 @@ fn other_key(turn: usize) -> Bytes {
 
 /// Creates the regions, stops the store and writes the backlog. Returns the bytes of its keys and values.
 async fn fall_behind(cluster: &mut Cluster) -> f64 {
-    let (regions, writes) = (settings::variable("REGIONS", 8_u64).max(1), settings::variable("WRITES", 1_u64).max(1));
-    let bytes = (settings::variable("MEGABYTES", 240_u64) << 20) / regions / writes;
+    let (megabytes, writes) = (settings::variable("MEGABYTES", 240_u64), settings::variable("WRITES", 1_u64).max(1));
+    // Fewer regions would compact their logs, and send snapshots.
+    let regions = settings::variable("REGIONS", megabytes.div_ceil(32)).max(1);
+    let bytes = (megabytes << 20) / regions / writes;
     let data = DataSet::new(Kind::Raw, bytes, settings::variable("VALUE_BYTES", 65536), 4).incompressible();
     let bounds = (0..OTHER_REGIONS).map(other_key).chain((0..regions).map(|region| data.part(region).key(0)));
     for keys in Vec::from_iter(bounds).chunks(100) {

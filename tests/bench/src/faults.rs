@@ -4,7 +4,7 @@
 //! All keys are in one region, so that no other region hides a gap. Each measurement has new servers.
 //!
 //! Environment: `PARTS` (crash,restart,return), `RATE` of puts per second (500), `TIMEOUT` of an attempt (0.5),
-//! `SECONDS` that are measured at least (5), `MEGABYTES` that the member misses (1024), `REPEATS` (3), `BASELINE`.
+//! `SECONDS` that are measured (5, 15 and 30), `MEGABYTES` that the member misses (1024), `REPEATS` (3), `BASELINE`.
 
 use std::time::{Duration, Instant};
 
@@ -58,7 +58,13 @@ pub async fn run() {
 /// Returns what the clients saw, and how long the event took.
 async fn measure(mut servers: Servers, part: &str) -> (Phase, Duration) {
     let (rate, timeout) = (settings::variable("RATE", 500).max(1), settings::seconds("TIMEOUT", 0.5));
-    let (shortest, mut duration) = (settings::seconds("SECONDS", 5.0), Duration::ZERO);
+    // Percentiles are comparable only over equal periods.
+    let seconds = match part {
+        "crash" => 5.0,
+        "restart" => 15.0,
+        _ => 30.0,
+    };
+    let (period, mut duration) = (settings::seconds("SECONDS", seconds), Duration::ZERO);
     // A server that has just started refuses votes, or hurries its election.
     sleep(PAUSE).await;
     let follower = (servers.leader().await + 1) % 3;
@@ -83,7 +89,10 @@ async fn measure(mut servers: Servers, part: &str) -> (Phase, Duration) {
             _ => servers.restart(follower).await,
         }
         duration = started.elapsed();
-        sleep(shortest.saturating_sub(duration)).await;
+        match period.checked_sub(duration) {
+            Some(rest) => sleep(rest).await,
+            None => eprintln!("the {part} took {duration:.1?}; raise SECONDS, or the p99 covers unequal periods"),
+        }
     };
     (go::open_loop(&mut servers, rate, timeout, event).await, duration)
 }

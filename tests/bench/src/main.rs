@@ -18,8 +18,9 @@ mod sql;
 
 #[tokio::main]
 async fn main() {
-    // `cargo bench` adds a flag, and `cargo test --benches` passes no name.
-    let Some(name) = std::env::args().skip(1).find(|argument| !argument.starts_with('-')) else {
+    // Only `cargo bench` adds the flag. The argument of `cargo test --benches` is a filter.
+    let is_bench = std::env::args().any(|argument| argument == "--bench");
+    let Some(name) = std::env::args().skip(1).find(|argument| is_bench && !argument.starts_with('-')) else {
         return println!("run the benchmarks with make; `make help` lists them");
     };
     println!("load average {}", common::settings::load_average());

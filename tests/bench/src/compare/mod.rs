@@ -11,7 +11,7 @@ use run::{Case, Comparison, Via};
 
 use crate::common::connection::Operation::{self, *};
 use crate::common::servers::{CLIENTS_PER_CONNECTION, System};
-use crate::common::settings;
+use crate::common::{members, settings};
 
 fn ours(via: Via, operation: Operation) -> Case {
     Case { system: System::TinyKv, via, operation }
@@ -32,6 +32,9 @@ const DEFAULTS: Comparison = Comparison {
 
 /// Raw requests beside etcd's.
 pub async fn etcd() {
+    if members::BINARY.is_none() && settings::path("BASELINE").is_none() {
+        return;
+    }
     let (parts, mut groups) = (settings::parts(&["go", "rust"]), Vec::new());
     for operation in [Put, Get, Scan] {
         if parts.contains(&"go") {

@@ -61,6 +61,18 @@ impl Case {
         format!("{}: {}, {} client", self.system.name(), self.operation.name(), self.via.name())
     }
 
+    /// Whether `WORK=text` selects it, by its name or by that of an earlier release.
+    fn matches(self, text: &str) -> bool {
+        let alias = match (self.system, self.via, self.operation) {
+            (System::WithoutLeases, ..) => "get without leases",
+            (_, Via::Own, Operation::Get) => "get, BatchCommands",
+            (.., Operation::BatchGet) => "batch get, 100 keys",
+            (.., Operation::Scan) => "scan, 100 pairs",
+            _ => "",
+        };
+        self.name().contains(text) || alias.contains(text)
+    }
+
     async fn connect(self, servers: &Servers) -> Connection {
         match (servers.cluster(), self.via) {
             (Some(cluster), Via::Official) if self.operation.is_transactional() => {
@@ -113,8 +125,9 @@ impl Comparison {
     pub async fn run(self, mut groups: Vec<Vec<Case>>) {
         let (only, repeats) = (settings::variable("WORK", String::new()), settings::variable("REPEATS", 3).max(1));
         let counts = settings::list("CLIENTS", self.clients);
+        assert!(groups.iter().flatten().any(|case| case.matches(&only)), "WORK={only} matches no case; try WORK=get");
         for cases in &mut groups {
-            cases.retain(|case| case.operation == Operation::Empty || case.name().contains(&only));
+            cases.retain(|case| case.operation == Operation::Empty || case.matches(&only));
             cases.retain(|case| case.via != Via::Go || go::PROGRAM.is_some());
             *cases = cases.iter().flat_map(|case| [case.on_baseline(), Some(*case)]).flatten().collect();
         }
@@ -141,7 +154,7 @@ impl Comparison {
             &["p50 ms", "p99 ms", "server µs/op", "to baseline", "client µs/op", "allocations", "fairness", "errors"],
         ];
         report::print_table(&header.concat(), rows);
-        if let Some(name) = self.json {
+        if let Some(name) = self.json.filter(|_| !entries.is_empty()) {
             report::write_json(name, &entries);
         }
     }

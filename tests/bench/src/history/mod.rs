@@ -12,7 +12,7 @@ mod engine;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::kvrpcpb::{CommitRequest, GetRequest, Mutation, Op, PrewriteRequest, ScanRequest};
+use proto::kvrpcpb::{CommitRequest, GetRequest, Mutation, Op, PrewriteRequest, RawScanRequest, ScanRequest};
 use proto::tikvpb::tikv_client::TikvClient;
 use test_cluster::Cluster;
 
@@ -38,7 +38,14 @@ pub async fn run() {
     report.finish("history");
 }
 
-/// Each transaction locks the first and the last key, and inserts one between them, in two phases.
+#[derive(Clone, Copy)]
+enum Read {
+    Get,
+    Scan { reverse: bool },
+    RawScan { reverse: bool },
+}
+
+/// Each step locks the first and the last key and inserts one between them, in two phases, and overwrites a raw key.
 async fn one_row_reads(report: &mut Report) {
     let length = 10 * settings::variable::<u64>("LENGTH", 1000);
     let cluster = Cluster::start_with(servers::manual_options()).await;
@@ -49,29 +56,53 @@ async fn one_row_reads(report: &mut Report) {
         let (keys, start_version) = (vec![key(0), key(length + 2), key(number + 1)], now().await);
         let mutation = |(key, op): (_, Op)| Mutation { op: op as i32, key, value: VALUE.into(), ..Default::default() };
         let mutations = keys.iter().cloned().zip([op, op, Op::Put]).map(mutation).collect();
-        let prewrite = PrewriteRequest { context: context.clone(), mutations, primary_lock: key(0), start_version, ..Default::default() };
+        let prewrite = PrewriteRequest {
+            context: context.clone(),
+            mutations,
+            primary_lock: key(0),
+            start_version,
+            ..Default::default()
+        };
         store.clone().kv_prewrite(prewrite).await.expect("prewrite");
         let (context, commit_version) = (context.clone(), now().await);
         let commit = CommitRequest { context, keys, start_version, commit_version, ..Default::default() };
         assert_eq!(store.clone().kv_commit(commit).await.expect("commit").get_ref().commit_version, commit_version);
+        client.raw().put(key(0), VALUE).await.expect("put");
     };
-    // A get, or a scan in the given direction.
-    let cpu_per_read = async |reverse: Option<bool>| {
+    let cpu_per_read = async |read: Read| {
         let (version, pids) = (now().await, servers::store_pids(&cluster));
         let before = servers::cpu_micros(&pids);
-        let load = Load::start(vec![(store.clone(), context.clone()); 4], None, move |(mut store, context)| async move {
-            let Some(reverse) = reverse else {
-                let get = GetRequest { context, key: key(0), version, ..Default::default() };
-                return expect_pairs(1, usize::from(store.kv_get(get).await?.get_ref().value == VALUE));
-            };
-            let start_key = key(if reverse { length + 3 } else { 0 });
-            let scan = ScanRequest { context, start_key, limit: 1, reverse, version, ..Default::default() };
-            expect_pairs(1, store.kv_scan(scan).await?.get_ref().pairs.len())
-        });
-        let reads = load.measure(Duration::ZERO, PHASE).await.operations_per_second * PHASE.as_secs_f64();
-        (servers::cpu_micros(&pids) - before) / reads
+        let first = move |reverse| key(if reverse { length + 3 } else { 0 });
+        let load =
+            Load::start(vec![(store.clone(), context.clone()); 4], None, move |(mut store, context)| async move {
+                let rows = match read {
+                    Read::Get => {
+                        let get = GetRequest { context, key: key(0), version, ..Default::default() };
+                        usize::from(store.kv_get(get).await?.get_ref().value == VALUE)
+                    }
+                    Read::Scan { reverse } => {
+                        let scan = ScanRequest { context, start_key: first(reverse), limit: 1, ..Default::default() };
+                        store.kv_scan(ScanRequest { reverse, version, ..scan }).await?.get_ref().pairs.len()
+                    }
+                    Read::RawScan { reverse } => {
+                        let scan =
+                            RawScanRequest { context, start_key: first(reverse), limit: 1, ..Default::default() };
+                        store.raw_scan(RawScanRequest { reverse, ..scan }).await?.get_ref().kvs.len()
+                    }
+                };
+                expect_pairs(1, rows)
+            });
+        let phase = load.measure(Duration::ZERO, PHASE).await;
+        assert_eq!(phase.errors, 0, "a read failed");
+        (servers::cpu_micros(&pids) - before) / (phase.operations_per_second * PHASE.as_secs_f64())
     };
-    let reads = [("get", None, 1.5), ("scan of one row", Some(false), 2.0), ("reverse scan of one row", Some(true), 2.0)];
+    let reads = [
+        ("get", Read::Get, 1.5),
+        ("scan of one row", Read::Scan { reverse: false }, 2.0),
+        ("reverse scan of one row", Read::Scan { reverse: true }, 2.0),
+        ("raw scan of one row", Read::RawScan { reverse: false }, 2.0),
+        ("raw reverse scan of one row", Read::RawScan { reverse: true }, 2.0),
+    ];
     transact(Op::Put, 0).await;
     let mut fresh = Vec::new();
     for (_, read, _) in reads {
@@ -81,7 +112,7 @@ async fn one_row_reads(report: &mut Report) {
         transact(Op::Lock, number).await;
     }
     for ((name, read, goal), fresh) in reads.into_iter().zip(fresh) {
-        let name = format!("{name} after {length} locks and inserts, to fresh data");
+        let name = format!("{name} after {length} steps, to fresh data");
         report.push(&name, cpu_per_read(read).await / fresh, "times", Goal::AtMost(goal));
     }
 }
@@ -98,6 +129,7 @@ async fn batch_gets(report: &mut Report) {
     let clients: Vec<_> = connections.into_iter().cycle().take(CLIENTS).collect();
     let load = Load::start(clients, None, |client| async move { client.perform(Operation::BatchGet).await });
     let phase = load.measure(PHASE / 3, PHASE).await;
+    assert_eq!(phase.errors, 0, "a batch get failed");
     report.push("batch gets", phase.operations_per_second, "ops/s", Goal::None);
     report.push("batch get, p99", phase.p99_millis, "ms", Goal::None);
     report.push("batch get, p99 to the median", phase.p99_millis / phase.p50_millis, "times", Goal::AtMost(3.0));

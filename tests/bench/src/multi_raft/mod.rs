@@ -10,7 +10,7 @@
 //!
 //! Environment: `PARTS`, `REGIONS` (1000), `AWAKE` (1000), `SPLITS` (50), `BYTES` of the large region (1 GiB).
 
-mod regions;
+pub mod regions;
 mod simulated;
 mod snapshot;
 mod splits;

@@ -87,7 +87,7 @@ async fn awake(cluster: &Cluster, store: usize, count: usize) -> u64 {
 }
 
 /// Waits until no more are awake than the collection of garbage accounts for.
-async fn wait_asleep(cluster: &Cluster, count: usize) {
+pub async fn wait_asleep(cluster: &Cluster, count: usize) {
     for store in 0..cluster.store_count() {
         wait_until("the regions to hibernate", BOUND, || async {
             // To count its regions is work for a store.
@@ -134,7 +134,7 @@ async fn keep_reading(client: &RawClient, regions: Vec<usize>) -> Infallible {
 
 /// Splits until there are `count` regions, each with a leader. New regions are led where their parent is: so the scheduler gets the time to spread a
 /// hundredth of them first, and these are split then.
-async fn split_into(cluster: &Cluster, count: usize) {
+pub async fn split_into(cluster: &Cluster, count: usize) {
     let missing = count - cluster.regions().await.len();
     let keys: Vec<Bytes> = (0..missing).map(key).collect();
     let parents: Vec<Bytes> = keys.iter().step_by(KEYS_AT_ONCE).cloned().collect();
