@@ -26,6 +26,8 @@ use crate::error::{Error, Result};
 
 /// Regions that may wait; a store with more of them reports the rest at its next interval.
 const QUEUE_LIMIT: usize = 65_536;
+/// Reports that are kept for a new stream. Beyond it those of the oldest regions, many of them merged, are dropped.
+const REPORTED_LIMIT: usize = 1 << 18;
 /// Heartbeats handed to gRPC that it has not written yet.
 const IN_FLIGHT: usize = 256;
 /// Answers that wait for the store; they are advice, so a full queue drops the newest.
@@ -85,6 +87,9 @@ impl Shared {
                 if let Some(id) = queue.order.pop_front()
                     && let Some(heartbeat) = queue.waiting.remove(&id)
                 {
+                    if queue.reported.len() >= REPORTED_LIMIT {
+                        queue.reported.pop_first();
+                    }
                     queue.reported.insert(id, Box::new(heartbeat.clone()));
                     return Some(heartbeat);
                 }

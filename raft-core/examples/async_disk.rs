@@ -17,7 +17,7 @@ use raft_core::{Config, MemStorage, RawNode, Ready, Storage};
 
 const PROPOSALS: usize = 2000;
 
-#[allow(clippy::disallowed_methods, reason = "Raft's flow control bounds the writes")]
+#[allow(clippy::disallowed_methods, reason = "the example makes a fixed number of proposals")]
 fn main() -> Result<(), Box<dyn Error>> {
     let path = std::env::temp_dir().join(format!("raft-core-async-disk-{}", std::process::id()));
     let file = File::create(&path)?;

@@ -41,7 +41,7 @@ pub struct StoreParts<E: Engine, T: Transport> {
 /// # Errors
 /// [`Error::Config`] for settings that make no sense, [`Error::Corrupted`] for data that makes none, the engines'
 /// errors.
-#[allow(clippy::disallowed_methods, reason = "quotas bound the entries, and a peer awaits each background task")]
+#[allow(clippy::disallowed_methods, reason = "quotas bound the entries, and ticks pace the background tasks")]
 pub fn build<E: Engine, T: Transport>(
     config: Config,
     layout: Layout,

@@ -316,7 +316,8 @@ impl<E: Engine> Router<E> {
             Ok(()) => self.notify(region_id, &mailbox),
             Err(Full(message)) => {
                 self.shared.metrics.commands_refused.inc();
-                message.refuse(Refusal::ServerIsBusy { reason: format!("the mailbox of region {region_id} is full") });
+                let reason = format!("the mailbox of region {region_id} is full, or the memory of all mailboxes is");
+                message.refuse(Refusal::ServerIsBusy { reason });
             }
         }
     }

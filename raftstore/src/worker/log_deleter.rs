@@ -17,7 +17,7 @@ pub(crate) struct LogDeleter<E: Engine> {
 
 impl<E: Engine> LogDeleter<E> {
     /// Takes over the queue that the workers share, and gives them a new one. `None` if there are no workers.
-    #[allow(clippy::disallowed_methods, reason = "a peer awaits each background task")]
+    #[allow(clippy::disallowed_methods, reason = "tasks carry no data, and are awaited or paced by ticks")]
     pub(crate) fn in_front_of(workers: &mut [Worker<E>]) -> Option<Self> {
         let worker = workers.first()?.clone();
         // Bounded by the senders, like the queue that it replaces.

@@ -1,16 +1,17 @@
 //! The memory quota of large responses that their clients have not read: watch events, region scans and pages.
 //!
 //! Owner: shared by all connections. Invariants: a response is charged until its last byte is written to the socket,
-//! and a connection gets more only while it holds less than is free, so a stalled client does not block the others.
+//! and a connection gets more only while it holds nothing or less than is free, so stalled clients block no others.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::Frame;
+use tokio::sync::{Notify, futures::OwnedNotified};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -28,30 +29,42 @@ type Client = Option<SocketAddr>;
 #[derive(Clone)]
 pub(super) struct Reserved;
 
-/// The bytes that each connection holds.
+/// The quota.
 #[derive(Clone, Default)]
-pub(super) struct Unsent(Arc<Mutex<BTreeMap<Client, usize>>>);
+pub(super) struct Unsent {
+    held: Arc<Mutex<BTreeMap<Client, usize>>>,
+    freed: Arc<Notify>,
+}
 
 impl Unsent {
-    /// Charges `data` until the result is dropped. `None` if the client has used its share.
-    pub(super) fn charge(&self, client: Client, data: Bytes) -> Option<Bytes> {
-        if data.len() <= SMALL {
-            return Some(data);
-        }
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.values().chain(held.get(&client)).sum::<usize>() >= QUOTA_BYTES {
-            return None;
-        }
-        *held.entry(client).or_default() += data.len();
-        Some(Bytes::from_owner(Charged { data, client, quota: self.clone() }))
+    fn held(&self) -> MutexGuard<'_, BTreeMap<Client, usize>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Charges the messages of a gRPC response. Beyond the quota it ends as `UNAVAILABLE`, after which etcd's clients
-    /// resume their watches.
-    pub(super) fn limit(self, client: Client, response: http::Response<Body>) -> http::Response<Body> {
+    fn admits(&self, client: Client) -> bool {
+        let held = self.held();
+        held.get(&client).is_none_or(|own| own + held.values().sum::<usize>() < QUOTA_BYTES)
+    }
+
+    fn charge(&self, client: Client, data: Bytes) -> Bytes {
+        if data.len() <= SMALL {
+            return data;
+        }
+        *self.held().entry(client).or_default() += data.len();
+        Bytes::from_owner(Charged { data, client, quota: self.clone() })
+    }
+
+    /// Charges `data` until the result is dropped. `None` if the client has used its share.
+    pub(super) fn try_charge(&self, client: Client, data: Bytes) -> Option<Bytes> {
+        (data.len() <= SMALL || self.admits(client)).then(|| self.charge(client, data))
+    }
+
+    /// Charges the messages of a gRPC response. Beyond the quota a watch waits, because its events share the history's
+    /// memory until they are encoded. Any other response ends as `UNAVAILABLE`.
+    pub(super) fn limit(self, client: Client, is_watch: bool, response: http::Response<Body>) -> http::Response<Body> {
         match response.extensions().get() {
             Some(Reserved) => response,
-            None => response.map(|body| Body::new(Limited { body, client, quota: self })),
+            None => response.map(|body| Body::new(Limited { body, client, is_watch, freed: None, quota: self })),
         }
     }
 }
@@ -70,15 +83,18 @@ impl AsRef<[u8]> for Charged {
 
 impl Drop for Charged {
     fn drop(&mut self) {
-        let mut held = self.quota.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.quota.held();
         if let Some(rest @ 1..) = held.remove(&self.client).map(|bytes| bytes - self.data.len()) {
             held.insert(self.client, rest);
         }
+        self.quota.freed.notify_waiters();
     }
 }
 
 struct Limited {
     body: Body,
+    is_watch: bool,
+    freed: Option<Pin<Box<OwnedNotified>>>,
     client: Client,
     quota: Unsent,
 }
@@ -88,8 +104,21 @@ impl http_body::Body for Limited {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        while self.is_watch && !self.quota.admits(self.client) {
+            // The loop checks again after it has registered, so no release is missed.
+            self.freed = match &mut self.freed {
+                Some(freed) => {
+                    ready!(freed.as_mut().poll(context));
+                    None
+                }
+                None => Some(Box::pin(self.quota.freed.clone().notified_owned())),
+            };
+        }
         Pin::new(&mut self.body).poll_frame(context).map_ok(|frame| {
-            match frame.into_data().map(|data| self.quota.charge(self.client, data)) {
+            if self.is_watch {
+                return frame.map_data(|data| self.quota.charge(self.client, data));
+            }
+            match frame.into_data().map(|data| self.quota.try_charge(self.client, data)) {
                 Ok(Some(data)) => Frame::data(data),
                 Ok(None) => {
                     self.body = Body::empty();
@@ -113,9 +142,25 @@ mod tests {
     fn a_connection_gets_half_of_what_is_free_until_its_responses_are_sent() {
         let (quota, data) = (Unsent::default(), Bytes::from(vec![0; 1 << 20]));
         let fill = |port: u16| {
-            Vec::from_iter((0..200).map_while(|_| quota.charge(Some(([127, 0, 0, 1], port).into()), data.clone())))
+            Vec::from_iter((0..200).map_while(|_| quota.try_charge(Some(([127, 0, 0, 1], port).into()), data.clone())))
         };
-        assert_eq!([1, 2, 1].map(fill).map(|held| held.len()), [64, 32, 0]);
-        assert!(quota.0.lock().unwrap().is_empty());
+        let held = [1, 2, 1, 3, 4, 5, 6, 7, 8, 9].map(fill);
+        assert_eq!(held.map(|held| held.len()), [64, 32, 0, 16, 8, 4, 2, 1, 1, 1]);
+        assert!(quota.held().is_empty());
+    }
+
+    #[test]
+    fn beyond_the_quota_a_watch_waits_and_another_response_ends() {
+        let (quota, data) = (Unsent::default(), Bytes::from(vec![0; QUOTA_BYTES]));
+        let response = || http::Response::new(Body::new(axum::body::Body::from(data.clone())));
+        let [mut watch, mut other] = [true, false].map(|is_watch| quota.clone().limit(None, is_watch, response()));
+        let has_data = |response: &mut http::Response<Body>| {
+            let mut context = Context::from_waker(std::task::Waker::noop());
+            http_body::Body::poll_frame(Pin::new(response), &mut context).map(|it| it.unwrap().unwrap().is_data())
+        };
+        let held = quota.charge(None, data.clone());
+        assert_eq!([&mut watch, &mut other].map(has_data), [Poll::Pending, Poll::Ready(false)]);
+        drop(held);
+        assert_eq!(has_data(&mut watch), Poll::Ready(true));
     }
 }

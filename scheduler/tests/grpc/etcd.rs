@@ -264,14 +264,14 @@ async fn a_watch_gets_no_progress_before_its_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_watch_events_end_only_the_streams_of_their_connection() {
+async fn watch_events_beyond_the_quota_wait_for_their_client_and_delay_no_other() {
     let scheduler = TestScheduler::start().await;
     KvClient::new(scheduler.channel().await).put(put("a", vec![0; 1 << 20])).await.unwrap();
     let from_start = WatchCreateRequest { start_revision: 1, ..create("a") };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(from_start.clone())) };
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", scheduler.address)).unwrap();
     let mut stalled =
-        WatchClient::new(proto::client::connect(endpoint.initial_stream_window_size(1024)).await.unwrap());
+        WatchClient::new(proto::client::connect(endpoint.initial_stream_window_size(32 << 10)).await.unwrap());
     let mut streams = Vec::new();
     for _ in 0..100 {
         let mut stream = stalled.watch(tokio_stream::once(request.clone())).await.unwrap().into_inner();
@@ -281,10 +281,11 @@ async fn unread_watch_events_end_only_the_streams_of_their_connection() {
             stream.message().await
         });
     }
-    let error = timeout(BOUND, streams.pop().unwrap()).await.unwrap().map(drop).unwrap_err();
-    assert!(error.code() == Code::Unavailable && error.message().contains("memory quota"), "{error}");
-
     let mut other = Watches::open(&scheduler).await;
     other.create(from_start).await;
     assert_eq!(other.next().await.events.len(), 1);
+
+    for response in timeout(BOUND, tokio::task::JoinSet::from_iter(streams).join_all()).await.unwrap() {
+        assert_eq!(response.unwrap().unwrap().events.len(), 1);
+    }
 }

@@ -3,12 +3,13 @@
 //! | Quota | Counts | When it is exhausted |
 //! |---|---|---|
 //! | `mailboxes` | writes and appends that wait for a poller | writes are rejected, and appends are dropped |
-//! | `unpersisted` | those that wait for a proposal or the log writer | the same |
+//! | `unproposed` | writes that wait for a proposal | writes are rejected |
+//! | `unpersisted` | entries that wait for the log writer | writes are rejected, and appends are dropped |
 //! | `cached` | durable entries in the entry caches and in raft-core | they are evicted |
 //! | `applying` | committed entries that the apply workers have not written | peers take turns |
 //!
 //! Owner: the quotas are shared, and each peer has an [`Account`]. Invariants: votes and heartbeats need no quota, and
-//! a region that has lost its quorum or has halted keeps no memory that others wait for.
+//! whatever an append waits for is released without another store's help.
 
 mod quota;
 
@@ -37,6 +38,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Quotas {
     mailboxes: Arc<Quota>,
+    unproposed: Arc<Quota>,
     unpersisted: Arc<Quota>,
     cached: Arc<Quota>,
     applying: Arc<Quota>,
@@ -48,6 +50,7 @@ impl Default for Quotas {
     fn default() -> Self {
         Self {
             mailboxes: Quota::new(128 << 20),
+            unproposed: Quota::new(128 << 20),
             unpersisted: Quota::new(256 << 20),
             cached: Quota::new(64 << 20),
             applying: Quota::new(32 << 20),
@@ -75,6 +78,7 @@ impl Quotas {
 /// What one peer holds of the quotas.
 #[derive(Default)]
 pub(crate) struct Account {
+    unproposed: Charge,
     unpersisted: Charge,
     cached: Charge,
     /// The entries that the log writer has, by `Ready` number.
@@ -147,8 +151,8 @@ impl Payload for ApplyWork {
 impl<E: Engine> Router<E> {
     /// Sets each of the store's quotas for log entries to `bytes`, so that a small test can exhaust them.
     pub fn set_entry_quotas(&self, bytes: u64) {
-        let Quotas { mailboxes, unpersisted, cached, applying, .. } = &self.meta().ext.memory;
-        for quota in [mailboxes, unpersisted, cached, applying] {
+        let Quotas { mailboxes, unproposed, unpersisted, cached, applying, .. } = &self.meta().ext.memory;
+        for quota in [mailboxes, unproposed, unpersisted, cached, applying] {
             quota.limit.store(bytes.max(1), Relaxed);
         }
     }
@@ -184,10 +188,15 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(super) fn reserve_write(&mut self, bytes: usize) -> Result<(), Refusal> {
-        let reason = "too many writes wait for the store's disk; retry later, or run `tinykv-ctl health`";
-        self.reserve_unpersisted(bytes as u64)
-            .then_some(())
-            .ok_or_else(|| Refusal::ServerIsBusy { reason: reason.into() })
+        let (quotas, account) = (&self.context.meta.ext.memory, &mut self.ext.memory);
+        if quotas.unpersisted.admits(account.writing.bytes)
+            && account.unproposed.try_add(&quotas.unproposed, bytes as u64)
+        {
+            return Ok(());
+        }
+        let reason =
+            "too many writes wait for the store's disk or for quorums; retry later, or run `tinykv-ctl health`";
+        Err(Refusal::ServerIsBusy { reason: reason.into() })
     }
 
     /// Whether the next `Ready` may have committed entries. If not, a peer that has some waits for its turn.
@@ -217,17 +226,26 @@ impl<E: Engine> Peer<E> {
     /// Updates the charges at the end of a round, and evicts the durable entries if they exceed the peer's share.
     pub(super) fn settle_memory(&mut self) {
         let (quotas, account, raft) = (&self.context.meta.ext.memory, &mut self.ext.memory, &self.node.raft);
+        let (applying, persisted, last) = (raft.applying(), raft.persisted(), raft.last_index());
         // A new leader may have shortened the log, so that it never reaches a batch's last index.
-        let position = |index| if index == raft.last_index() { u64::MAX } else { index };
-        account.unstable.release_to(position(raft.applying()));
+        let position = |index| if index == last { u64::MAX } else { index };
+        account.unstable.release_to(position(applying));
         account.writing.release_to(self.readies.persisted);
-        account.unpersisted.set(&quotas.unpersisted, account.writing.bytes + self.proposals.write_bytes as u64);
+        account.unpersisted.set(&quotas.unpersisted, account.writing.bytes);
+        account.unproposed.set(&quotas.unproposed, self.proposals.write_bytes as u64);
 
-        // All three are suffixes of the log, and share their data.
-        let cached = account.unstable.bytes.max(self.node.store().cached_bytes()).saturating_sub(account.writing.bytes);
-        account.cached.set(&quotas.cached, cached);
-        if !quotas.cached.admits(cached) {
-            let persisted = raft.persisted();
+        let mut fits = |cache_bytes: u64| {
+            // All three are suffixes of the log, and share their data.
+            let cached = account.unstable.bytes.max(cache_bytes).saturating_sub(account.writing.bytes);
+            account.cached.set(&quotas.cached, cached);
+            quotas.cached.admits(cached)
+        };
+        if fits(self.node.store().cached_bytes()) {
+            return;
+        }
+        // Applied entries go first, because this thread would have to read the others back.
+        self.node.mut_store().evict_to(applying.min(persisted));
+        if !fits(self.node.store().cached_bytes()) {
             account.unstable.release_to(position(persisted));
             account.cached.set(&quotas.cached, 0);
             self.node.evict_persisted_entries();

@@ -94,6 +94,17 @@ fn regions_share_the_queue_of_a_stalled_log_writer() {
     assert_eq!(leader.waiting_clients(), 1);
 }
 
+/// Two stores would otherwise drop the appends that each other's writes wait for.
+#[test]
+fn writes_that_wait_for_a_proposal_do_not_block_appends() {
+    let (store, responses) = (Fixture::new(), Responses::default());
+    let (mut leader, [mut follower]) = (leader(&store), followers(&store));
+    store.router.set_entry_quotas(1);
+    (0..2).for_each(|_| leader.on_write(write(&responses)));
+    assert_busy(&responses);
+    assert!(replicate(&mut follower));
+}
+
 #[test]
 fn entry_caches_share_a_quota() {
     let mut peers = followers::<20>(&store_for(8));

@@ -81,7 +81,7 @@ async fn other_page(State(gate): State<Gate>, request: Request) -> Response {
         return unavailable(NOT_STARTED);
     };
     let (head, body) = pages.call(request).await.into_response().into_parts();
-    match axum::body::to_bytes(body, usize::MAX).await.map(|page| unsent.charge(client, page)) {
+    match axum::body::to_bytes(body, usize::MAX).await.map(|page| unsent.try_charge(client, page)) {
         Ok(Some(page)) => Response::from_parts(head, page.into()),
         Ok(None) => unavailable(EXHAUSTED),
         Err(error) => unavailable(&error.to_string()),
@@ -103,9 +103,10 @@ impl Service<http::Request<Body>> for Gate {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (gate, unsent, client) = (self.clone(), self.unsent.clone(), remote_address(&request));
+        let is_watch = request.uri().path() == "/etcdserverpb.Watch/Watch";
         Box::pin(async move {
             match gate.wait().await.map(|started| started.calls.clone()) {
-                Some(mut calls) => calls.call(request).await.map(|response| unsent.limit(client, response)),
+                Some(mut calls) => calls.call(request).await.map(|response| unsent.limit(client, is_watch, response)),
                 None => Ok(Status::unavailable(NOT_STARTED).into_http()),
             }
         })
