@@ -59,6 +59,9 @@ pub(crate) struct Extensions {
     pub(super) write_stages: super::write_stages::Records,
     #[cfg(not(core_only))]
     pub(super) followers: super::catch_up::Followers,
+    /// The index of the last split that was applied since the peer's start.
+    #[cfg(not(core_only))]
+    pub(super) last_split: Option<u64>,
 }
 
 /// The extensions' part of a region in the apply worker.

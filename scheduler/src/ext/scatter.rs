@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::Engine;
 
 use crate::state::error::counted;
-use crate::state::placement::balance_leaders::{is_eligible, voters};
+use crate::state::placement::balance_leaders::{is_eligible, may_give, voters};
 use crate::state::placement::view::{Store, View};
 use crate::state::{Author, Cluster, Decision, Error, OperatorKind, RegionInfo, Result};
 
@@ -159,7 +159,7 @@ fn next_move(view: &View<'_>, region: &RegionInfo, shares: &Shares) -> Option<(O
         );
         return Some((OperatorKind::MovePeer { from: from.id, to: to.id }, why));
     }
-    let leader = view.store(region.leader?.store_id).filter(|store| is_eligible(store))?;
+    let leader = view.store(region.leader?.store_id).filter(|store| may_give(store))?;
     let to = voters(view, region).filter(|store| is_eligible(store)).min_by_key(|store| share(store).1)?;
     let why = || {
         format!(

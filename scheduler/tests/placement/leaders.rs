@@ -124,6 +124,20 @@ fn a_store_that_is_catching_up_leads_on_request_or_as_a_last_resort() {
     }
 }
 
+#[test]
+fn a_store_that_is_catching_up_gives_up_leaders_and_takes_replicas() {
+    let mut park = Park::new(3, 3, &vec![vec![1, 2, 3]; 12]).on();
+    park.catching_up.insert(1);
+    park.settle();
+    assert_eq!(led(&park), [4, 4, 4]);
+
+    let mut park = Park::new(4, 3, &[vec![1, 2, 3]]);
+    park.catching_up.insert(4);
+    park.cluster.add_operator(1, OperatorKind::MovePeer { from: 1, to: 4 }, park.now_ms).unwrap();
+    park.settle();
+    assert!(park.regions[&1].region.as_ref().unwrap().peers.iter().all(|peer| peer.store_id != 1));
+}
+
 /// Keys written a second, in each region; they are reported with the next round.
 fn traffic(park: &mut Park, keys: &[u64]) {
     for (region, keys) in park.regions.values_mut().zip(keys) {

@@ -106,12 +106,14 @@ impl RaftReceiver {
         if !is_addressed(&message) {
             return Err(Status::invalid_argument("the snapshot's Raft message lacks a region id or a peer"));
         }
-        if !self.inbox.takes_entries() {
-            return Err(Status::resource_exhausted("the disk of this store is full"));
-        }
+        let check_space = || match self.inbox.takes_entries() {
+            true => Ok(()),
+            false => Err(Status::resource_exhausted("the disk of this store is full")),
+        };
+        check_space()?;
         let received = tokio::select! {
             biased;
-            received = traffic.receive(message, &mut stream) => received?,
+            received = traffic.receive_checked(message, &mut stream, check_space) => received?,
             () = self.stop.clone().stopped() => return Err(Status::unavailable("the store is stopping")),
         };
         self.metrics.raft_received.inc();

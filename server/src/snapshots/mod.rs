@@ -24,6 +24,7 @@ mod send;
 mod tests;
 mod throttle;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -95,6 +96,9 @@ struct Shared {
     receiving: Lane,
     /// Limits the incoming streams that wait for a slot.
     waiting: Semaphore,
+    /// The sending slots that one destination may use, and those of each address that is being sent to.
+    share: usize,
+    shares: Mutex<BTreeMap<String, Arc<Semaphore>>>,
     progress: Mutex<Progress>,
     max_message_size: usize,
     log: Logger,
@@ -112,7 +116,9 @@ impl SnapshotTraffic {
         let lane = |name| Lane::new(name, config, metrics);
         let (sending, receiving) = (lane("sent"), lane("received"));
         let (waiting, progress) = (Semaphore::new(WAITING_PER_SLOT * config.snapshot_concurrency), Mutex::default());
-        Self { shared: Arc::new(Shared { store, sending, receiving, waiting, progress, max_message_size, log }) }
+        let (share, shares) = (config.snapshot_concurrency.div_ceil(2), Mutex::default());
+        let shared = Shared { store, sending, receiving, waiting, share, shares, progress, max_message_size, log };
+        Self { shared: Arc::new(shared) }
     }
 
     /// How many incoming snapshots have advanced since the last call.

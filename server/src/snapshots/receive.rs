@@ -57,9 +57,19 @@ impl SnapshotTraffic {
         message: RaftMessage,
         chunks: &mut Incoming<SnapshotChunk>,
     ) -> Result<ReceivedSnapshot, Status> {
+        self.receive_checked(message, chunks, || Ok(())).await
+    }
+
+    /// Like [`receive`](Self::receive), and calls `check_space` after the wait for a slot.
+    pub(crate) async fn receive_checked(
+        &self,
+        message: RaftMessage,
+        chunks: &mut Incoming<SnapshotChunk>,
+        check_space: impl Fn() -> Result<(), Status>,
+    ) -> Result<ReceivedSnapshot, Status> {
         let began = Instant::now();
         let (region, from) = (message.region_id, message.from_peer.unwrap_or_default().store_id);
-        let received = self.try_receive(message, chunks).await;
+        let received = self.try_receive(message, chunks, check_space).await;
         self.shared.receiving.record(began, received.is_ok());
         match &received {
             Ok((_, bytes)) => {
@@ -84,9 +94,11 @@ impl SnapshotTraffic {
         &self,
         message: RaftMessage,
         chunks: &mut Incoming<SnapshotChunk>,
+        check_space: impl Fn() -> Result<(), Status>,
     ) -> Result<(ReceivedSnapshot, u64), Status> {
         let slot = self.wait_for_slot().await;
         let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are being received"))?;
+        check_space()?;
         let peer_id = message.to_peer.unwrap_or_default().id;
         let sink = self.shared.store.receive(message);
         let sink = sink.map_err(|error| Status::invalid_argument(error.to_string()))?;

@@ -1,6 +1,6 @@
 //! From files to a stream.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Instant;
 
@@ -9,8 +9,8 @@ use futures_util::{Stream, StreamExt, stream};
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
 use raftstore::snapshot::{SnapshotId, decode_data};
 use slog::{info, warn};
-use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::sync::{AcquireError, Notify, Semaphore};
 use tonic::Code;
 
 use super::aside::run_aside;
@@ -45,7 +45,10 @@ impl SnapshotTraffic {
         let id = SnapshotId::of(message.region_id, snapshot);
         // From here on, the files stay until they are read.
         let mut source = self.shared.store.source(id).map_err(|error| error.to_string())?;
-        let slot = tokio::time::timeout(TURN, self.shared.sending.slots.acquire()).await;
+        let share = self.share_of(address);
+        let slot =
+            async { Ok::<_, AcquireError>([share.acquire().await?, self.shared.sending.slots.acquire().await?]) };
+        let slot = tokio::time::timeout(TURN, slot).await;
         let slot = slot.map_err(|_| "too many snapshots are being sent")?.map_err(|error| error.to_string())?;
         let client = connect(dialer, address).await?;
         let (pieces, read) = mpsc::channel(PIECES_AHEAD);
@@ -77,6 +80,13 @@ impl SnapshotTraffic {
         }
         answer?.map_err(|status| format!("{}: {}", status.code(), status.message()))?;
         Ok(size)
+    }
+
+    /// The slots that one destination may use, so that a slow one does not delay the repair of another.
+    fn share_of(&self, address: &str) -> Arc<Semaphore> {
+        let mut shares = self.shared.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        shares.retain(|_, share| Arc::strong_count(share) > 1);
+        shares.entry(address.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.shared.share))).clone()
     }
 
     fn chunks(&self, message: RaftMessage, read: Receiver<Bytes>) -> impl Stream<Item = SnapshotChunk> + use<> {

@@ -99,7 +99,8 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
     sim.repeat_consent(store);
     // The workloads are too small to exhaust the default quotas.
     if sim.settings.ext.combined && sim.seed % 5 == 4 {
-        let running = sim.stores.get(&store).and_then(|store| store.running.as_ref());
+        let running =
+            sim.stores.get(&store).filter(|store| store.ext.is_paced).and_then(|store| store.running.as_ref());
         running.inspect(|running| running.parts.router.set_entry_quotas(1024 << (sim.seed % 3)));
     }
 }

@@ -71,7 +71,7 @@ pub(super) enum Resource {
 /// Why a follower waits, in the order in which requests are granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Its region cannot commit until it has caught up.
+    /// Its region cannot commit until it has caught up, because of its quorum or a leader transfer.
     Quorum,
     /// It lacks only uncommitted entries. The window does not apply to those.
     Current,

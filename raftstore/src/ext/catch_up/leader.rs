@@ -236,7 +236,9 @@ impl<E: Engine> Peer<E> {
         let backlog = self.log_bytes_from(next).max(predicted.min(follower.sent_bytes));
         let priority = match backlog > self.context.config.max_message_bytes {
             _ if next > self.node.raft.committed() => Priority::Current,
-            _ if self.quorum_needs(follower) => Priority::Quorum,
+            _ if self.quorum_needs(follower) || self.node.raft.transfer_target() == Some(follower.id) => {
+                Priority::Quorum
+            }
             false => Priority::Small,
             true => Priority::Bulk,
         };

@@ -42,6 +42,8 @@ impl<E: Engine> Peer<E> {
         let is_cheaper = self.size_bound().is_some_and(|(bytes, _)| backlog > 2 * bytes + self.snapshot_overhead());
         let is_proposed = is_cheaper
             && self.is_leader()
+            // A follower that skips a split needs snapshots of the other parts too.
+            && self.ext.last_split < Some(next)
             // A full store accepts no snapshot.
             && !self.context.meta.ext.disks.has_full_replica(&self.region)
             && next < self.applied_index().min(self.needed_after_snapshots())

@@ -57,9 +57,11 @@ impl StoreMachine {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Whether a member's store is catching up, in this region or in others.
+    /// Whether a member's store is catching up, in this region or in others. A silent store cannot say so, and counts too.
     pub(crate) fn is_on_lagging_store(&self, peer_id: u64) -> bool {
         let member = self.region.peers.iter().find(|peer| peer.id == peer_id);
-        member.is_some_and(|peer| lock(&self.context.meta.ext.catching_up.0).contains_key(&peer.store_id))
+        let is_paced = self.context.meta.ext.catch_up.reader.get().is_some();
+        is_paced && !self.is_on_live_store(peer_id)
+            || member.is_some_and(|peer| lock(&self.context.meta.ext.catching_up.0).contains_key(&peer.store_id))
     }
 }

@@ -54,6 +54,8 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
     match &event.kind {
         EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) => peer.clear_corruption(),
         EventKind::Changed(RegionChange { cause: ChangeCause::Split(_), .. }) => {
+            #[cfg(not(core_only))]
+            peer.ext.last_split.replace(event.index);
             peer.pass_losses_on(created);
             peer.traffic.scan(peer.context.meta.ext.read_load.collect(event.region_id));
         }

@@ -109,6 +109,8 @@ impl<E: Engine> Cluster<E> {
             (!is_in_vain).then_some(step)
         };
         let step = step_avoiding(&|store| !store.may_lead() || is_full(store) || self.veto(store).is_some())
+            // A new learner on a store that must not lead is no reason to wait.
+            .filter(|step| !matches!(step, Step::Wait))
             .or_else(|| step_avoiding(&|store| !store.may_lead()))
             .unwrap_or(step);
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };

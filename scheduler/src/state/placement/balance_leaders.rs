@@ -20,7 +20,7 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     }
     let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_eligible(store)).collect();
     stores.sort_by_key(|store| store.leaders);
-    let most = stores.last()?.leaders;
+    let most = view.stores().filter(|store| may_give(store)).map(|store| store.leaders).max()?;
     stores.into_iter().take_while(|store| should_balance(most, store.leaders)).find_map(|store| {
         let moves = view.candidates(store.id, ReplicaState::Follower).filter_map(|region| {
             let from = view.store(region.leader?.store_id)?;
@@ -36,9 +36,14 @@ pub(crate) fn is_eligible(store: &Store<'_>) -> bool {
     store.health == Health::Up && store.leadership == Leadership::Balanced
 }
 
+/// Whether balancing may take leaders from the store, even if it gets none at present.
+pub(crate) fn may_give(store: &Store<'_>) -> bool {
+    is_eligible(store) || store.health == Health::Up && store.leader_veto.is_some() && store.replica_veto().is_none()
+}
+
 /// The store that should lead a region instead of this one, if any.
 pub(crate) fn better_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
-    if !view.is_stable(region, 0) || view.is_hot(region) || !is_eligible(from) {
+    if !view.is_stable(region, 0) || view.is_hot(region) || !may_give(from) {
         return None;
     }
     let to = voters(view, region).filter(|store| is_eligible(store)).min_by_key(|store| store.leaders)?;
