@@ -243,6 +243,18 @@ mod variants {
     }
 
     #[test]
+    fn a_missed_split_leaves_the_log_with_an_empty_part() {
+        let mut scenario = Scenario::new(1, Config::default()).fill(48, 128 * KIB);
+        scenario.split(CURRENT, [prefix(CURRENT) + "!", prefix(CURRENT) + "~"].into_iter());
+        scenario.wait(12);
+        let outcome = scenario.run(|scenario, tick| {
+            let keeps_log = scenario.leaders().any(|leader| leader.last - leader.truncated >= 48);
+            assert!(keeps_log || tick > 20, "a snapshot of this part would need snapshots of the others");
+        });
+        outcome.assert_efficient();
+    }
+
+    #[test]
     fn overwrites_are_sent_as_a_snapshot() {
         let scenario = Scenario { overwrites: true, ..Scenario::new(1, Config::default()) };
         let outcome = scenario.fill(256, 128 * KIB).run(|_, _| {});

@@ -13,9 +13,9 @@ use proto::EpochVersion;
 use proto::cdcpb::change_data_request::KvApi;
 use proto::kvrpcpb::Op;
 use proto::metapb::{Region, RegionEpoch};
-use raftstore::event::{ChangeCause, EventKind, RegionChange, RegionEvent};
+use raftstore::event::{ChangeCause, DataChange, EventKind, RegionChange, RegionEvent};
 use raftstore::ext::ExtensionCause;
-use storage::mvcc::Key;
+use storage::{Cf, Modify, mvcc::Key};
 
 use self::world::{Input, KEYS, REGION, World};
 
@@ -199,4 +199,21 @@ fn only_the_error_follows_rows_that_were_dropped() {
         fits
     });
     assert_eq!(sent, [News::Ended(change_feed::errors::congested(REGION))]);
+}
+
+#[test]
+fn entries_that_wait_for_snapshots_are_bounded_in_bytes() {
+    let mut feeds = World::new().feeds;
+    let value = Modify::Put { cf: Cf::Default, key: "k".into(), value: vec![0; 8 << 20].into() };
+    let changes = [value, Modify::Delete { cf: Cf::Lock, key: "k".into() }].map(|op| DataChange { op, replaced: None });
+    let event = RegionEvent::new(REGION, 1, 1, EventKind::Written(changes.into()));
+    // The second subscription gets the memory of the first.
+    for request_id in [1, 2] {
+        feeds.subscribe(everything(request_id), ()).unwrap();
+        let held = (0..20).position(|_| {
+            feeds.on_event(&event);
+            feeds.is_empty()
+        });
+        assert_eq!(held, Some(8));
+    }
 }
