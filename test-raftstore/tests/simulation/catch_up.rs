@@ -57,7 +57,8 @@ struct Outcome {
     longest_gap: u64,
     /// The client's writes per tick; it tries one.
     write_rate: f64,
-    has_led: bool,
+    /// The first tick at which the store led a region, and that region.
+    led: Option<(u64, u64)>,
 }
 
 impl Outcome {
@@ -69,7 +70,7 @@ impl Outcome {
     #[track_caller]
     fn assert_harmless(&self) {
         self.assert_efficient();
-        assert!(self.longest_gap <= TICKS_PER_SECOND / 2 && self.write_rate >= 0.8 && !self.has_led, "{self:?}");
+        assert!(self.longest_gap <= TICKS_PER_SECOND / 2 && self.write_rate >= 0.8 && self.led.is_none(), "{self:?}");
     }
 }
 
@@ -166,13 +167,14 @@ impl Scenario {
                 _ => pending = None,
             }
             let replicas = Vec::from_iter(self.sim.statuses().into_iter().filter(|it| it.peer.store_id == RETURNING));
-            outcome.has_led |= replicas.iter().any(|it| it.role == Role::Leader);
+            outcome.led = outcome.led.or(replicas.iter().find(|it| it.role == Role::Leader).map(|it| (tick, it.region.id)));
+if std::env::var("DBG").is_ok() { println!("{tick} {:?}", Vec::from_iter(self.leaders().map(|it| (it.region.id, it.peer.store_id, it.term)))); }
             if committed.iter().all(|(id, index)| replicas.iter().any(|it| it.region.id == *id && it.applied >= *index))
             {
                 outcome.time = (tick * RATE / TICKS_PER_SECOND) as f64 / self.backlog as f64;
                 outcome.traffic = self.sim.bytes_sent_to(RETURNING) as f64 / self.backlog as f64;
                 outcome.write_rate = f64::from(written) / tick as f64;
-                println!("{outcome:.2?}");
+                println!("{outcome:?}");
                 return outcome;
             }
         }
@@ -210,7 +212,7 @@ mod variants {
         scenario.sim.set_links(LinkQuality { min_delay: 100_000, max_delay: 110_000, ..LinkQuality::CLEAN });
         let outcome = scenario.run(|_, _| {});
         outcome.assert_efficient();
-        assert!(outcome.longest_gap <= 5 && !outcome.has_led, "{outcome:?}");
+        assert!(outcome.longest_gap <= 5 && outcome.led.is_none(), "{outcome:?}");
     }
 
     #[test]

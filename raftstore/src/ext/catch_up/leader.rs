@@ -26,8 +26,8 @@ use super::{
 };
 use crate::{error::Result, peer::Peer};
 
-/// A follower that needs old entries for this many ticks in a row shows that its store lags.
-const LONG_WAIT: u64 = 4;
+/// A follower that needs old entries or a snapshot for this many ticks in a row shows that its store lags.
+pub(super) const LONG_WAIT: u64 = 4;
 
 /// A leader's followers.
 #[derive(Default)]
@@ -114,7 +114,7 @@ impl Follower {
     }
 
     /// A replica that ignores its leader must not keep the budget from the other regions.
-    fn is_stalled(&self, now: u64) -> bool {
+    pub(super) fn is_stalled(&self, now: u64) -> bool {
         let waited = now - self.advanced_at;
         waited > MIN_PATIENCE && waited > self.budget.state().window.patience()
     }

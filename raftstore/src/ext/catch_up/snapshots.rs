@@ -6,7 +6,7 @@ use raft_core::progress::ProgressState;
 use slog::info;
 use storage::Engine;
 
-use super::{budget::Resource, window::MIN_PATIENCE};
+use super::{budget::Resource, leader::LONG_WAIT, window::MIN_PATIENCE};
 use crate::{
     peer::{Effects, Peer},
     split::CutPolicy,
@@ -36,11 +36,28 @@ impl<E: Engine> Peer<E> {
         }
     }
 
+    /// The largest backlog that is sent as entries; `None` if the region's size is unknown.
+    fn max_backlog(&self) -> Option<u64> {
+        self.size_bound().map(|(bytes, _)| 2 * bytes + self.snapshot_overhead())
+    }
+
+    /// The index after which followers are being sent old entries. Compacting those would start a snapshot, after
+    /// which the follower would lag as far again.
+    pub(crate) fn needed_by_catch_up(&self) -> Option<u64> {
+        let (raft, limit) = (&self.node.raft, self.max_backlog().unwrap_or(self.context.config.split.split_bytes));
+        let served = self.ext.followers.list.iter().filter(|it| !it.is_stalled(self.ticks.now()));
+        let served = served.filter(|it| self.is_on_live_store(it.id)).filter_map(|it| raft.tracker().get(it.id));
+        let next = served.filter(|progress| progress.state == ProgressState::Replicate).map(|progress| progress.next);
+        let is_worthwhile =
+            |next: &u64| (raft.first_index()..=raft.committed()).contains(next) && self.log_bytes_from(*next) <= limit;
+        let first = next.filter(is_worthwhile).min()?;
+        (!self.context.meta.ext.disks.has_full_replica(&self.region)).then_some(first - 1)
+    }
+
     /// Compacts the log past a follower's `next` index if the region is much smaller than its `backlog`, so that it
     /// gets a snapshot. Returns whether that was proposed.
     pub(super) fn skip_log_if_cheaper(&mut self, next: u64, backlog: u64) -> bool {
-        let is_cheaper = self.size_bound().is_some_and(|(bytes, _)| backlog > 2 * bytes + self.snapshot_overhead());
-        let is_proposed = is_cheaper
+        let is_proposed = self.max_backlog().is_some_and(|limit| backlog > limit)
             && self.is_leader()
             // A follower that skips a split needs snapshots of the other parts too.
             && self.ext.last_split < Some(next)
@@ -82,7 +99,7 @@ impl<E: Engine> Peer<E> {
             // A region of unknown size counts as a quarter of a full one.
             let bytes = size.map_or(config.split.split_bytes / 4, |(bytes, _)| bytes).max(limit / MAX_SNAPSHOTS);
             follower.snapshot.set(if begins || is_sending || needs && is_prepared { bytes } else { 0 });
-            if is_sending && size.is_some_and(|(bytes, _)| bytes > config.max_message_bytes) {
+            if is_sending && now >= follower.generated_at + LONG_WAIT {
                 self.mark_lagging(follower);
             }
             is_needed |= needs;

@@ -51,8 +51,6 @@ pub(crate) use store::{
     after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_peer_loaded, on_router_tick,
     on_store_message, on_store_tick, on_tombstone_loaded,
 };
-#[cfg(not(core_only))]
-pub(crate) use tick::may_request_snapshot;
 pub(crate) use tick::{
     TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
     intercept_tick, may_tick_raft, on_tick,
@@ -63,6 +61,6 @@ pub(crate) use worker::{
 #[cfg(not(core_only))]
 pub(crate) use {
     request::check_write_size,
-    tick::{may_apply, on_ready},
+    tick::{log_needed_after, may_apply, may_request_snapshot, on_ready},
     worker::{after_apply_round, task_bytes},
 };

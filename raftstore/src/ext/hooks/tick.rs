@@ -92,6 +92,12 @@ pub(crate) fn may_request_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
     peer.charge_snapshots()
 }
 
+/// The index after which a periodic log compaction must keep the entries.
+#[cfg(not(core_only))]
+pub(crate) fn log_needed_after<E: Engine>(peer: &Peer<E>) -> u64 {
+    peer.needed_by_catch_up().unwrap_or(u64::MAX)
+}
+
 /// Whether the next `Ready` may have committed entries.
 #[cfg(not(core_only))]
 pub(crate) fn may_apply<E: Engine>(peer: &mut Peer<E>) -> bool {
