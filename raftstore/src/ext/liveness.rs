@@ -94,6 +94,12 @@ impl Neighbours {
         self.members = members;
     }
 
+    /// Whether this store shares regions with others, and hears none of them.
+    #[cfg(not(core_only))]
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.heard.is_empty() && self.members.len() > 1
+    }
+
     /// Records the contact of this or another store. Notifies the peers if a hibernating leader may now have a store to
     /// transfer leadership to.
     pub(crate) fn set_contact<E: Engine>(&self, store_id: u64, contact: Contact, router: &Router<E>) {

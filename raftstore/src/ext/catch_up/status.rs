@@ -3,7 +3,8 @@
 //! Only the senders know a backlog. Their pings list its store in `check_peers`. That store then sets `wait_data` in
 //! its own pings, and `is_apply_busy` in its heartbeats. Earlier releases ignore all three.
 //!
-//! Owner: the store's state machine; peers read it. Invariant: the status expires unless a ping renews it.
+//! Owner: the store's state machine; peers read it. Invariant: the status expires unless a ping renews it, or
+//! the store hears no other.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -24,9 +25,10 @@ impl StoreMachine {
     /// Updates this store's status at a tick. Returns whether it has changed.
     pub(crate) fn refresh_catch_up<E: Engine>(&mut self, router: &Router<E>) -> bool {
         let meta = router.meta();
-        let may_lag = self.ticks == 0 && meta.ext.catch_up.reader.get().is_some() && meta.lock().stores().len() > 1;
+        let is_isolated = if self.ticks == 0 { meta.lock().stores().len() > 1 } else { self.ext.neighbours.is_isolated() };
+        let may_lag = is_isolated && meta.ext.catch_up.reader.get().is_some();
         let mut stores = lock(&meta.ext.catching_up.0);
-        stores.extend(may_lag.then_some((self.store_id, HOLD_TICKS)));
+        stores.extend(may_lag.then_some((self.store_id, self.ticks + HOLD_TICKS)));
         stores.retain(|_, until| self.ticks < *until);
         let is_catching_up = stores.contains_key(&self.store_id);
         std::mem::replace(&mut self.ext.is_catching_up, is_catching_up) != is_catching_up
