@@ -179,7 +179,7 @@ impl RegionSize {
     /// Whether the puts since the last scan exceed both its result and `min_bytes`. They may all be overwrites.
     #[cfg(not(core_only))]
     pub(crate) fn may_have_doubled(&self, min_bytes: u64) -> bool {
-        self.checked.is_some_and(|(bytes, _)| self.unscanned_bytes > bytes.max(min_bytes))
+        self.unscanned_bytes > self.checked.map_or(0, |(bytes, _)| bytes).max(min_bytes)
     }
 
     /// Whether data was removed since the last scan, so that the estimate may be far too high.

@@ -67,6 +67,10 @@ pub(crate) fn command_line(settings: &Settings) -> CommandLine {
 /// Gives a new store its identity and its first peers, unless [`around_start`] is to do that.
 pub(crate) fn bootstrap_store(sim: &Simulation, store: &mut SimStore, regions: &[Region]) -> raftstore::Result<()> {
     store.ext.is_paced = sim.settings.ext.pacing.unwrap_or(!sim.settings.scripted);
+    if store.ext.is_paced && sim.settings.scripted {
+        // A store whose probes are dropped counts as cut off, which is worse for a successor than catching up.
+        sim.scheduler.take_probes();
+    }
     let watch = sim.settings.ext.watch.as_ref().filter(|watch| watch.store() == store.id);
     match watch {
         Some(watch) => crash_points::watch_store(watch, store, regions),

@@ -167,8 +167,8 @@ impl Scenario {
                 _ => pending = None,
             }
             let replicas = Vec::from_iter(self.sim.statuses().into_iter().filter(|it| it.peer.store_id == RETURNING));
-            outcome.led = outcome.led.or(replicas.iter().find(|it| it.role == Role::Leader).map(|it| (tick, it.region.id)));
-if std::env::var("DBG").is_ok() { println!("{tick} {:?}", Vec::from_iter(self.leaders().map(|it| (it.region.id, it.peer.store_id, it.term)))); }
+            outcome.led =
+                outcome.led.or(replicas.iter().find(|it| it.role == Role::Leader).map(|it| (tick, it.region.id)));
             if committed.iter().all(|(id, index)| replicas.iter().any(|it| it.region.id == *id && it.applied >= *index))
             {
                 outcome.time = (tick * RATE / TICKS_PER_SECOND) as f64 / self.backlog as f64;
@@ -258,22 +258,34 @@ mod variants {
 
     #[test]
     fn overwrites_are_sent_as_a_snapshot() {
-        let scenario = Scenario { overwrites: true, ..Scenario::new(1, Config::default()) };
-        let outcome = scenario.fill(256, 128 * KIB).run(|_, _| {});
-        assert!(outcome.traffic < 0.2 && outcome.time < 0.3, "{outcome:?}");
+        // A new leader has never measured its region.
+        for prepare in [|_: &mut Scenario| {}, move_leaders] {
+            let mut scenario =
+                Scenario { overwrites: true, ..Scenario::new(1, Config::default()) }.fill(256, 128 * KIB);
+            prepare(&mut scenario);
+            let outcome = scenario.run(|_, _| {});
+            assert!(outcome.traffic < 0.05 && outcome.time < 0.3, "{outcome:?}");
+        }
+    }
+
+    /// Moves the leaders of the lagging regions to the other healthy store.
+    fn move_leaders(scenario: &mut Scenario) {
+        for region in CURRENT..scenario.regions {
+            let leader = scenario.leader(region).unwrap();
+            let mut peers = leader.region.peers.iter().copied();
+            let peer = peers.find(|peer| ![RETURNING, leader.peer.store_id].contains(&peer.store_id));
+            let transfer_leader = Some(TransferLeaderRequest { peer, peers: Vec::new() });
+            let cmd_type = AdminCmdType::TransferLeader as i32;
+            let request = AdminRequest { cmd_type, transfer_leader, ..Default::default() };
+            must(scenario.sim.admin_at(leader.peer.store_id, header(&leader), request));
+        }
     }
 
     #[test]
     fn leaders_change() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| {
-            for region in (CURRENT..scenario.regions).filter(|_| tick == 70) {
-                let leader = scenario.leader(region).unwrap();
-                let mut peers = leader.region.peers.iter().copied();
-                let peer = peers.find(|peer| ![RETURNING, leader.peer.store_id].contains(&peer.store_id));
-                let transfer_leader = Some(TransferLeaderRequest { peer, peers: Vec::new() });
-                let cmd_type = AdminCmdType::TransferLeader as i32;
-                let request = AdminRequest { cmd_type, transfer_leader, ..Default::default() };
-                must(scenario.sim.admin_at(leader.peer.store_id, header(&leader), request));
+            if tick == 70 {
+                move_leaders(scenario);
             }
         });
         outcome.assert_harmless();

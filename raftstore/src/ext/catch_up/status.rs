@@ -25,7 +25,8 @@ impl StoreMachine {
     /// Updates this store's status at a tick. Returns whether it has changed.
     pub(crate) fn refresh_catch_up<E: Engine>(&mut self, router: &Router<E>) -> bool {
         let meta = router.meta();
-        let is_isolated = if self.ticks == 0 { meta.lock().stores().len() > 1 } else { self.ext.neighbours.is_isolated() };
+        let is_isolated =
+            if self.ticks == 0 { meta.lock().stores().len() > 1 } else { self.ext.neighbours.is_isolated() };
         let may_lag = is_isolated && meta.ext.catch_up.reader.get().is_some();
         let mut stores = lock(&meta.ext.catching_up.0);
         stores.extend(may_lag.then_some((self.store_id, self.ticks + HOLD_TICKS)));
