@@ -32,27 +32,38 @@ impl SnapshotFolder {
     }
 }
 
-struct DiskFile(File);
+/// A file is synced in steps of this size. Otherwise the kernel may write hundreds of megabytes at once, and the Raft
+/// log's syncs wait behind them.
+const SYNC_BYTES: usize = 2 << 20;
+
+struct DiskFile {
+    file: File,
+    unsynced: usize,
+}
 
 impl Write for DiskFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes)
+        if self.unsynced >= SYNC_BYTES {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        self.file.write(bytes).inspect(|written| self.unsynced += written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.file.flush()
     }
 }
 
 impl DurableFile for DiskFile {
     fn sync(&mut self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 }
 
 impl SnapshotDir for SnapshotFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn DurableFile>> {
-        Ok(Box::new(DiskFile(File::create(self.at(name))?)))
+        Ok(Box::new(DiskFile { file: File::create(self.at(name))?, unsynced: 0 }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {

@@ -131,11 +131,13 @@ fn a_store_that_is_catching_up_gives_up_leaders_and_takes_replicas() {
     park.settle();
     assert_eq!(led(&park), [4, 4, 4]);
 
-    let mut park = Park::new(4, 3, &[vec![1, 2, 3]]);
-    park.catching_up.insert(4);
+    let mut park = Park::new(3, 4, &[vec![1, 2, 3]]);
+    park.catching_up.extend([2, 4]);
+    park.settle();
     park.cluster.add_operator(1, OperatorKind::MovePeer { from: 1, to: 4 }, park.now_ms).unwrap();
     park.settle();
     assert!(park.regions[&1].region.as_ref().unwrap().peers.iter().all(|peer| peer.store_id != 1));
+    assert_eq!(park.regions[&1].leader.unwrap().store_id, 3);
 }
 
 /// Keys written a second, in each region; they are reported with the next round.

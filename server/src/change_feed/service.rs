@@ -60,10 +60,12 @@ impl ChangeDataService {
             // Subscriptions wait here, where their places bound them. Left to flow control, thousands of tiny unread
             // frames would make HTTP/2 close the connection.
             let (accept, mut accepted) = mpsc::channel(SUBSCRIPTIONS);
+            let stays_over_quota =
+                || async { tokio::time::timeout(OVER_QUOTA_TIMEOUT, outlet.within_quota()).await.is_err() };
             let hears_all = async {
                 while let Ok(Some((request, _taken))) = requests.next().await {
                     let Ok(permit) = unsubscribing.clone().acquire_owned().await else { return };
-                    if tokio::time::timeout(OVER_QUOTA_TIMEOUT, outlet.within_quota()).await.is_err() {
+                    if stays_over_quota().await {
                         return outlet.evict();
                     }
                     match look_at(request, stream, cluster_id, permit, |count| places.hold(client, count)) {
@@ -77,7 +79,9 @@ impl ChangeDataService {
                 while let Some(mut input) = accepted.recv().await {
                     if let Input::Subscribe { permit, .. } = &mut input {
                         *permit = opening.clone().acquire_owned().await.ok();
-                        outlet.within_quota().await;
+                        if stays_over_quota().await {
+                            return outlet.evict();
+                        }
                     }
                     inbox.put(input);
                 }

@@ -15,10 +15,8 @@ use proto::raft_serverpb::RaftMessage;
 pub(super) const FRAME_MESSAGES: usize = 256;
 /// The most bytes in a frame of several messages. The receiver sees none of them before the last byte.
 pub(super) const FRAME_BYTES: usize = 64 << 10;
-/// The most bytes of appends that wait for one store.
+/// The most bytes of appends that wait for one store, and again of all other messages.
 pub const QUEUE_BYTES: usize = 64 << 20;
-/// The most bytes of all other messages.
-const CONTROL_BYTES: usize = 16 << 20;
 /// The largest append in the express lane.
 const SMALL_APPEND_BYTES: usize = 16 << 10;
 /// The bytes of appends that the express lane takes per round.
@@ -79,11 +77,8 @@ impl Lanes {
         if append.is_some() && deferred.is_some_and(|deferred| deferred.last == append) {
             return true;
         }
-        let (usage, max_bytes, append_bytes) = match append {
-            Some(_) => (&mut self.appends, QUEUE_BYTES, size),
-            None => (&mut self.control, CONTROL_BYTES, 0),
-        };
-        if usage.messages >= capacity || usage.bytes + size > max_bytes {
+        let (usage, append_bytes) = if append.is_some() { (&mut self.appends, size) } else { (&mut self.control, 0) };
+        if usage.messages >= capacity || usage.bytes + size > QUEUE_BYTES {
             return false;
         }
         usage.messages += 1;

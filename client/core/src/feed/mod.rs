@@ -187,11 +187,11 @@ impl Feed {
     /// If the next changes were discarded, ends all subscriptions and returns true. The driver must then close its
     /// streams, and subscribe the waiting parts.
     ///
-    /// This doubles the limit. Each pass transfers the whole remaining backlog, so with a fixed limit the cost would be
-    /// quadratic, and writers could outrun the feed.
+    /// This doubles the limit, up to 2 GiB. Each pass transfers the whole remaining backlog, so with a fixed limit the
+    /// cost would be quadratic, and writers could outrun the feed.
     pub fn rewind(&mut self) -> bool {
         let Some(resolved) = self.buffer.horizon.take_if(|horizon| *horizon == self.resolved) else { return false };
-        self.buffer.limit = self.buffer.limit.saturating_mul(2);
+        self.buffer.limit = self.buffer.limit.saturating_mul(2).min(2 << 30).max(self.buffer.limit);
         (self.requests, self.by_resolved) = Default::default();
         for (start, Part { end, .. }) in std::mem::take(&mut self.parts) {
             self.add_part(start, Part { end, resolved, subscription: None });

@@ -114,9 +114,15 @@ impl Follower {
     }
 
     /// A replica that ignores its leader must not keep the budget from the other regions.
-    pub(super) fn is_stalled(&self, now: u64) -> bool {
+    fn is_stalled(&self, now: u64) -> bool {
         let waited = now - self.advanced_at;
         waited > MIN_PATIENCE && waited > self.budget.state().window.patience()
+    }
+
+    /// Whether it is being sent old entries.
+    pub(super) fn is_served(&self, progress: &Progress, committed: u64, now: u64) -> bool {
+        let lags = progress.next <= committed || !self.batches.is_empty();
+        lags && progress.state == ProgressState::Replicate && !self.is_stalled(now)
     }
 
     fn charge(&mut self, progress: Option<&Progress>, now: u64) {

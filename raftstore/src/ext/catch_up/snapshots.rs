@@ -45,9 +45,11 @@ impl<E: Engine> Peer<E> {
     /// which the follower would lag as far again.
     pub(crate) fn needed_by_catch_up(&self) -> Option<u64> {
         let (raft, limit) = (&self.node.raft, self.max_backlog().unwrap_or(self.context.config.split.split_bytes));
-        let served = self.ext.followers.list.iter().filter(|it| !it.is_stalled(self.ticks.now()));
-        let served = served.filter(|it| self.is_on_live_store(it.id)).filter_map(|it| raft.tracker().get(it.id));
-        let next = served.filter(|progress| progress.state == ProgressState::Replicate).map(|progress| progress.next);
+        let next = self.ext.followers.list.iter().filter_map(|follower| {
+            let progress = raft.tracker().get(follower.id)?;
+            let is_served = follower.is_served(progress, raft.committed(), self.ticks.now());
+            (is_served && self.is_on_live_store(follower.id)).then_some(progress.matched + 1)
+        });
         let is_worthwhile =
             |next: &u64| (raft.first_index()..=raft.committed()).contains(next) && self.log_bytes_from(*next) <= limit;
         let first = next.filter(is_worthwhile).min()?;

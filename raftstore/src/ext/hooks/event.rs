@@ -54,8 +54,6 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
     match &event.kind {
         EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) => peer.clear_corruption(),
         EventKind::Changed(RegionChange { cause: ChangeCause::Split(_), .. }) => {
-            #[cfg(not(core_only))]
-            peer.ext.last_split.replace(event.index);
             peer.pass_losses_on(created);
             peer.traffic.scan(peer.context.meta.ext.read_load.collect(event.region_id));
         }
@@ -67,6 +65,10 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
     peer.update_memory_locks(event);
     peer.update_unsplittable(event);
     peer.context.meta.ext.read_load.on_event(event);
+    #[cfg(not(core_only))]
+    if let EventKind::Changed(RegionChange { cause: ChangeCause::Split(_), .. }) = event.kind {
+        peer.ext.last_split = Some(event.index);
+    }
     Ok(())
 }
 

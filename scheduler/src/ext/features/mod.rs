@@ -154,10 +154,14 @@ impl<E: Engine> Cluster<E> {
     /// Rejects a store that could misread the cluster's data.
     pub(crate) fn check_store_format(&self, store_id: u64) -> Result<()> {
         let found = self.store_format(store_id);
-        let needed = if self.may_have_had_sixth(store_id) { format::SIXTH } else { self.ext.features.format };
+        let (needed, has) = if self.may_have_had_sixth(store_id) {
+            (format::SIXTH, "may have had")
+        } else {
+            (self.ext.features.format, "has")
+        };
         match found < needed {
             true => Err(Error::invalid(format!(
-                "store {store_id} supports data format {found}, but the cluster has format {needed}; run the same \
+                "store {store_id} supports data format {found}, but the cluster {has} format {needed}; run the same \
                  version of tinykv-server as the other stores"
             ))),
             false => Ok(()),

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use proto::metapb::Peer;
+use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResponse, SplitRegion, TransferLeader};
 use storage::Engine;
 
@@ -108,9 +108,10 @@ impl<E: Engine> Cluster<E> {
             let is_in_vain = matches!(&step, Step::Transfer(to) if self.stores.get(to.store_id).is_ok_and(is_avoided));
             (!is_in_vain).then_some(step)
         };
-        let step = step_avoiding(&|store| !store.may_lead() || is_full(store) || self.veto(store).is_some())
-            // A new learner on a store that must not lead is no reason to wait.
-            .filter(|step| !matches!(step, Step::Wait))
+        // Avoiding a new learner would make its move wait, although it is not the successor.
+        let votes = |id| region.meta.peers.iter().any(|peer| peer.store_id == id && peer.role() != PeerRole::Learner);
+        let is_unfit = |store: &StoreInfo| is_full(store) || self.veto(store).is_some();
+        let step = step_avoiding(&|store| !store.may_lead() || votes(store.meta.id) && is_unfit(store))
             .or_else(|| step_avoiding(&|store| !store.may_lead()))
             .unwrap_or(step);
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };

@@ -38,7 +38,11 @@ pub(crate) fn is_eligible(store: &Store<'_>) -> bool {
 
 /// Whether balancing may take leaders from the store, even if it gets none at present.
 pub(crate) fn may_give(store: &Store<'_>) -> bool {
-    is_eligible(store) || store.health == Health::Up && store.leader_veto.is_some() && store.replica_veto().is_none()
+    is_eligible(store)
+        || store.health == Health::Up
+            && store.is_balanced
+            && store.leader_veto.is_some()
+            && store.replica_veto().is_none()
 }
 
 /// The store that should lead a region instead of this one, if any.

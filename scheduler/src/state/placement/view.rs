@@ -67,6 +67,8 @@ pub(crate) struct Store<'a> {
     pub(crate) traffic: u64,
     /// The administrator's leadership policy, or `Evicted` if the store cannot lead.
     pub(crate) leadership: Leadership,
+    /// The administrator has set no leadership policy.
+    pub(super) is_balanced: bool,
     pub(crate) is_full: bool,
     pub(crate) veto: Option<&'static Veto>,
     /// The same, if the store is evicted for no other reason.
@@ -157,6 +159,7 @@ impl<E: Engine> Cluster<E> {
                 is_full: is_full(store),
                 leader_veto,
                 veto,
+                is_balanced: store.meta.leadership() == Leadership::Balanced,
                 is_responsive: Health::of(store, max_down_ms) == Health::Up && store.may_lead(),
                 is_absent: store.is_tombstone() || store.is_disconnected() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta, &self.location_labels),

@@ -209,8 +209,14 @@ pub async fn cpu_percent(pids: &[u32], time: Duration) -> f64 {
 /// Waits for the end of compactions and split checks.
 pub async fn wait_idle(pids: &[u32]) {
     wait_until("background work to end", BOUND, || async {
-        let percent = cpu_percent(pids, Duration::from_secs(1)).await;
-        if percent < IDLE_PERCENT { Ok(()) } else { Err(format!("{percent} % of a core")) }
+        let written = || each(pids, process::written_bytes).sum::<f64>() / f64::from(1 << 20);
+        let (before, percent) = (written(), cpu_percent(pids, Duration::from_secs(2)).await);
+        let mib = written() - before;
+        if percent < IDLE_PERCENT && mib < 1.0 {
+            Ok(())
+        } else {
+            Err(format!("{percent} % of a core, {mib} MiB written"))
+        }
     })
     .await;
 }

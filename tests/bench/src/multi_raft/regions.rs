@@ -77,7 +77,9 @@ pub async fn run_awake(report: &mut Report, count: usize) {
 /// The median of one client's puts.
 async fn put_millis(client: &RawClient) -> f64 {
     let load = Load::start(vec![client.clone()], None, |raw| async move { Ok(raw.put(key(0), "value").await?) });
-    load.measure(Duration::ZERO, Duration::from_secs(1)).await.p50_millis
+    let phase = load.measure(Duration::ZERO, Duration::from_secs(1)).await;
+    assert_eq!(phase.errors, 0, "a put failed");
+    phase.p50_millis
 }
 
 /// How many of a store's `count` peers do not sleep.
