@@ -1,6 +1,6 @@
 //! The folder of a store's snapshot files, on a real disk.
 //!
-//! What has to be synced when is raftstore's business ([`raftstore::snapshot`]); here each call is one of the file system's.
+//! What has to be synced when is raftstore's business ([`raftstore::snapshot`]); the syncs that this module adds only pace the writes.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};

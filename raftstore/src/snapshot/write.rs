@@ -1,7 +1,7 @@
 //! Writing a snapshot: into files where it is made, into tables of the kv engine where it arrives.
 //!
 //! Order where it arrives (invariant SNAP-WHOLE): the tables are durable; the meta file is written under a temporary name, synced and
-//! renamed, and the folder synced. So a crash leaves either a whole snapshot or none. Files that are made here are not synced: after a
+//! renamed, and the folder synced. So a crash leaves either a whole snapshot or none. Files that are made here need no sync: after a
 //! crash nobody wants them again.
 
 use std::{io::Write, sync::Arc};
