@@ -135,6 +135,7 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             Input::Unsubscribe(address, _permit) => self.feeds.unsubscribe(address),
             Input::Closed { stream } => {
                 self.feeds.close(stream);
+                self.rounds.on_closed(stream);
                 self.clients.outlets.remove(&stream);
             }
             Input::Event(event, _held) => self.feeds.on_event(&event),
@@ -163,6 +164,7 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             return self.feeds.redirect(region_id);
         }
         self.count();
+        self.rounds.on_subscribed(stream);
         let opening = self.watch_opening(region_id, ticket.number(), permit);
         let (inbox, threads) = (self.inbox.clone(), self.threads.clone());
         let task = scan::Task { ticket, _place: place, wanted, since, outlet, inbox, threads };
@@ -202,7 +204,9 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             self.feeds.confirm_empty(ts);
         }
         self.evict_stalled();
-        let reading = self.clients.outlets.iter().filter(|(_, outlet)| outlet.stalled_bytes().is_none());
+        let (starting, outlets) = (self.rounds.take_starting(self.feeds.len()), self.clients.outlets.iter());
+        let reading =
+            outlets.filter(|(stream, outlet)| !starting.contains(*stream) && outlet.stalled_bytes().is_none());
         for region_id in self.rounds.next(reading.map(|(stream, _)| self.feeds.regions_of(*stream))) {
             let (inbox, store, router) = (self.inbox.clone(), self.parts.store.clone(), self.parts.router.clone());
             self.runtime.spawn(async move {
