@@ -280,7 +280,7 @@ async fn stalled_consumers_that_repeat_requests_do_not_starve_others() {
     }
     for (what, is_scarce) in [("unread errors to be charged", true), ("stalled streams to be evicted", false)] {
         wait_until(what, TIMEOUT, || async {
-            let bytes = cluster.counter(0, "tinykv_feed_bytes").await;
+            let bytes = cluster.metric(0, "tinykv_feed_bytes").await.expect("the gauge") as u64;
             if (bytes > 768 << 10) == is_scarce { Ok(()) } else { Err(format!("{bytes} bytes")) }
         })
         .await;
