@@ -162,7 +162,7 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn begin_restore(&mut self, snapshot: &Snapshot, ready: u64) -> Option<WriteBatch> {
         let id = SnapshotId::of(self.region.id, snapshot);
         let region = decode_region(snapshot);
-        let source = self.snapshots.accepted.take().expect("invariant R-SNAP-ONE: the snapshot was accepted first");
+        let mut source = self.snapshots.accepted.take().expect("invariant R-SNAP-ONE: the snapshot was accepted first");
         self.node.mut_store().begin_restore(id);
         let kv = matches!(source, Origin::Received(_)).then(|| {
             let mut kv = WriteBatch::new();
@@ -170,6 +170,10 @@ impl<E: Engine> Peer<E> {
             hooks::before_restore(self, snapshot, &mut kv);
             kv
         });
+        // A store that fails or stops drops its peers and tasks, while another worker may still collect files.
+        if let Origin::Received(tables) = &mut source {
+            tables.keep();
+        }
         self.snapshots.restoring =
             Some(Restoring { id, region, ready, stage: Stage::Persisting(source), responses: Vec::new() });
         kv

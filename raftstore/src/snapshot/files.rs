@@ -44,7 +44,7 @@ impl Place {
 
     /// Takes over what an earlier life of the store has left under a name.
     pub(super) fn own(self: &Arc<Self>, name: String) -> OwnedFiles {
-        OwnedFiles { place: self.clone(), name }
+        OwnedFiles { place: self.clone(), name, is_kept: false }
     }
 
     fn given_up(&self) -> MutexGuard<'_, Vec<String>> {
@@ -97,6 +97,8 @@ fn is_ours(name: &str) -> bool {
 pub(super) struct OwnedFiles {
     pub(super) place: Arc<Place>,
     name: String,
+    /// Dropping it leaves the files for the next start of the store.
+    pub(super) is_kept: bool,
 }
 
 impl OwnedFiles {
@@ -114,16 +116,11 @@ impl OwnedFiles {
     pub(super) fn meta_file(&self) -> (String, String) {
         (format!("{}.meta", self.name), format!("{}.tmp", self.name))
     }
-
-    /// Lets go of them without giving them up. Nobody has them any more in this life of the store.
-    pub(super) fn leave(mut self) {
-        self.name.clear();
-    }
 }
 
 impl Drop for OwnedFiles {
     fn drop(&mut self) {
-        if !self.name.is_empty() {
+        if !self.is_kept {
             self.place.given_up().push(std::mem::take(&mut self.name));
         }
     }

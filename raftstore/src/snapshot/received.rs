@@ -1,4 +1,5 @@
-//! A received snapshot, whole and verified, on its way from the network to the restore. Whoever lets go of it gives up its tables.
+//! A received snapshot, whole and verified, on its way from the network to the restore. Whoever lets go of it gives up its tables,
+//! unless its restore has begun.
 
 use proto::raft_serverpb::RaftMessage;
 use storage::Cf;
@@ -35,9 +36,9 @@ impl ReceivedTables {
         &self.cfs
     }
 
-    /// Leaves them without an owner, and does not give them up: a later start of the store needs them.
-    pub(super) fn leave(self) {
-        self.files.leave();
+    /// From now on only [`remove`](Self::remove) gives them up, because the next start may need them.
+    pub(crate) fn keep(&mut self) {
+        self.files.is_kept = true;
     }
 
     /// Removes them now, because they are part of the engine. It has links of its own to them, so this frees nothing and takes no time. Later, when
@@ -45,7 +46,8 @@ impl ReceivedTables {
     ///
     /// # Errors
     /// [`Error::SnapshotIo`](crate::Error::SnapshotIo), those of the engine; they are collected later then.
-    pub fn remove(self) -> Result<()> {
+    pub fn remove(mut self) -> Result<()> {
+        self.files.is_kept = false;
         let place = self.files.place.clone();
         drop(self);
         place.garbage().remove().map(drop)

@@ -31,7 +31,7 @@ pub struct RestoreTask {
 }
 
 /// Replaces the data, and deletes the SST files. After an error they are kept, so that the next start can retry.
-pub(crate) fn restore<E: Engine>(kv: &E, task: RestoreTask, logger: &Logger) -> Result<()> {
+pub(crate) fn restore<E: Engine>(kv: &E, mut task: RestoreTask, logger: &Logger) -> Result<()> {
     let restored = replace_data(kv, &task);
     match &restored {
         Ok(()) => {
@@ -40,7 +40,7 @@ pub(crate) fn restore<E: Engine>(kv: &E, task: RestoreTask, logger: &Logger) -> 
             }
             info!(logger, "restored a snapshot"; "region" => task.id.region_id, "index" => task.id.index);
         }
-        Err(_) => task.tables.leave(),
+        Err(_) => task.tables.keep(),
     }
     restored
 }
