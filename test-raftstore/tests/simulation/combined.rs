@@ -31,6 +31,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (4_000_265, "a sole survivor does not commit its own removal"),
         (4_001_117, "rivals do not keep splitting the vote over slow links"),
         (7_300_001, "a failing worker does not give up the snapshots that it has yet to restore"),
+        (7_400_441, "a scheduler recovery beside a lost store is no incomplete upgrade"),
         // Errors of the simulator itself.
         (5, "one slow sync may cover an entry and its truncation"),
         (1_457, "a transaction may time out while it waits for its start timestamp"),

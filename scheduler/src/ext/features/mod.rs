@@ -154,7 +154,7 @@ impl<E: Engine> Cluster<E> {
     /// Rejects a store that could misread the cluster's data.
     pub(crate) fn check_store_format(&self, store_id: u64) -> Result<()> {
         let found = self.store_format(store_id);
-        let (needed, has) = if self.may_have_had_sixth(store_id) {
+        let (needed, has) = if self.may_have_had_sixth(Some(store_id)) {
             (format::SIXTH, "may have had")
         } else {
             (self.ext.features.format, "has")
@@ -170,14 +170,14 @@ impl<E: Engine> Cluster<E> {
 
     /// A scheduler recovery proves at most the fourth format. While every store that has been heard since supports the
     /// sixth, the cluster may have had it, so a store without replicas must support it too.
-    fn may_have_had_sixth(&self, joining: u64) -> bool {
+    fn may_have_had_sixth(&self, joining: Option<u64>) -> bool {
         let is_heard = |id: &u64| {
             self.stores.get(*id).is_ok_and(|store| store.meta.start_timestamp != 0 || store.last_heartbeat_ms.is_some())
         };
         let (heard, silent): (Vec<u64>, Vec<u64>) = self.regions.stores().into_iter().partition(is_heard);
         let is_older = |id: &u64| self.store_format(*id) < format::SIXTH;
         self.ext.features.format == format::FOURTH
-            && !silent.contains(&joining)
+            && joining.is_none_or(|id| !silent.contains(&id))
             && silent.iter().any(is_older)
             && !heard.iter().any(is_older)
     }
@@ -221,7 +221,9 @@ impl<E: Engine> Cluster<E> {
     pub(crate) fn is_partly_upgraded(&self) -> bool {
         // A store of an earlier release sends no report, but registers with the time of its start.
         let has_started = self.stores.iter().any(|store| store.meta.start_timestamp != 0);
-        self.ext.features.format < format::CURRENT && (has_started || self.live_reports().next().is_some())
+        self.ext.features.format < format::CURRENT
+            && (has_started || self.live_reports().next().is_some())
+            && !self.may_have_had_sixth(None)
     }
 
     /// The pairs of stores of which the first receives no Raft messages from the second, although that one runs.

@@ -123,6 +123,7 @@ fn after_a_recovery_an_older_store_joins_only_if_another_member_is_as_old() {
     (1..=4).for_each(|id| cluster.report_store(StoreReport { format: format::FOURTH, ..report(id) }).unwrap());
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
     assert!(error.contains("store 4 supports data format 4"), "{error}");
+    assert!(!problems(&cluster).contains("upgrade"), "no store is known to be old");
     cluster.start_store(&Store { start_timestamp: 7, ..store(1) }, 0).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
     assert!(problems(&cluster).contains("incomplete: reads of often locked keys"));
