@@ -2,9 +2,11 @@
 
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use test_cluster::Cluster;
 use test_cluster::process::program;
+use test_cluster::wait::wait_until;
 
 /// The exit code, standard output and standard error of a run.
 pub struct Run {
@@ -86,7 +88,11 @@ async fn a_command_releases_its_locks_before_it_exits() {
     let cluster = Cluster::start_with_stable_leaders().await;
     // A transaction in one region would commit in one phase, without locks.
     test_cluster::ctl::run(&cluster, &["region", "split", "--txn", "m"]);
-    let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
+    let located = wait_until("the scheduler to know the split", Duration::from_secs(60), || async {
+        let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
+        if located.region.start_key.is_empty() { Err(format!("{:?}", located.region)) } else { Ok(located) }
+    })
+    .await;
     let mut store = test_cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
     // The commit of a few keys could end before the process does, even without a wait.
     let delete = format!("delete a {}", Vec::from_iter((0..3000).map(|number| format!("x{number}"))).join(" "));
