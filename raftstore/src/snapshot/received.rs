@@ -1,5 +1,6 @@
-//! A received snapshot, whole and verified, on its way from the network to the restore. Whoever lets go of it gives up its tables,
-//! unless its restore has begun.
+//! A received and verified snapshot that awaits its restore.
+//!
+//! Dropping it marks its SST files for deletion, unless the restore has begun.
 
 use proto::raft_serverpb::RaftMessage;
 use storage::Cf;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use crate::mvcc::{Key, Lock, StoredWrite, Write, count_record, split_versioned};
+use crate::mvcc::{Key, MvccTxn, StoredWrite, Write, count_record, split_versioned};
 use crate::{Cf, Cursor, Features, Modify, Reader, Result};
 
 /// Returns `changes` with pointers, and with the stored records whose pointers they would make wrong.
@@ -32,7 +32,7 @@ pub(super) fn link(features: &Features, reader: &impl Reader, mut changes: Vec<M
     for change in &mut changes {
         let Some((key, ts, _)) = write_record(change).filter(|(.., write)| !write.changes_value()) else { continue };
         let key = Key::from_encoded(key);
-        let lock = reader.get(Cf::Lock, key.encoded())?.map(|stored| Lock::parse(&stored)).transpose()?;
+        let lock = MvccTxn::new(reader, ts).lock(&key)?;
         // Its commit would have to correct any number of pointers, and could exceed the size of a log entry.
         if lock.is_some_and(|lock| lock.changes_value() && lock.start_ts < ts) {
             continue;
@@ -92,7 +92,7 @@ mod tests {
     use proto::kvrpcpb::*;
 
     use super::*;
-    use crate::mvcc::{MvccTxn, Scanner, View, WriteKind};
+    use crate::mvcc::{Scanner, View, WriteKind};
     use crate::raw::{Limits, Unlimited};
     use crate::txn::TxnStore;
     use crate::{Durability, Engine, MemEngine, Standalone};
