@@ -8,6 +8,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
 use crate::format::names;
 
 /// Durably creates a directory and its missing parents.
@@ -44,4 +47,32 @@ pub(super) fn remove_temporaries(directory: &Path) {
         }
     }
     let _fails_unless_empty = fs::remove_dir(directory);
+}
+
+/// The first link, protected entry or unreadable directory at or below `path`. The path must not end with a slash,
+/// which would resolve a link.
+pub(super) fn deletion_obstacle(path: &Path) -> Option<String> {
+    let found = |problem: &str| Some(format!("{} {problem}", path.display()));
+    let inspect = || -> io::Result<Option<String>> {
+        let metadata = path.symlink_metadata()?;
+        if metadata.is_symlink() {
+            return Ok(found("is a symbolic link"));
+        }
+        let writable = access(path, Access::WRITE_OK);
+        if !metadata.is_dir() {
+            // A file's mode does not prevent its deletion, but `chattr +i` does.
+            return Ok(if writable == Err(Errno::PERM) { found("is write-protected") } else { None });
+        }
+        // The mode shows the operator's intent even to root, whom it does not stop.
+        if metadata.permissions().mode() & 0o200 == 0 || writable.is_err_and(|error| error != Errno::NOENT) {
+            return Ok(found("is write-protected"));
+        }
+        let entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
+        Ok(entries.iter().find_map(|entry| deletion_obstacle(&entry.path())))
+    };
+    match inspect() {
+        Ok(obstacle) => obstacle,
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => found(&format!("cannot be inspected: {error}")),
+    }
 }

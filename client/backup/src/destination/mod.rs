@@ -67,6 +67,11 @@ pub(crate) trait Files: Send + Sync {
     fn remove_temporaries<'a>(&'a self, _directory: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
+
+    /// See [`Destination::deletion_obstacle`].
+    fn deletion_obstacle<'a>(&'a self, _directory: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async { None })
+    }
 }
 
 /// See the module. Clones share the connection.
@@ -196,6 +201,12 @@ impl Destination {
 
     pub(crate) async fn remove_temporaries(&self, directory: &str) {
         self.files.remove_temporaries(&self.inside(directory)).await;
+    }
+
+    /// Why deleting this directory would follow a symbolic link or stop halfway, as in "PATH is write-protected". S3
+    /// reveals no obstacle before a deletion fails.
+    pub(crate) async fn deletion_obstacle(&self) -> Option<String> {
+        self.files.deletion_obstacle(self.prefix.trim_end_matches('/')).await
     }
 
     /// The contents of the file for a manifest, plan or checkpoint.

@@ -146,6 +146,14 @@ impl Files for Store {
             }
         })
     }
+
+    fn deletion_obstacle<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let Backend::Directory(root) = &self.backend else { return None };
+            let path = root.join(directory);
+            blocking(move || directory::deletion_obstacle(&path)).await
+        })
+    }
 }
 
 fn causes<'a>(

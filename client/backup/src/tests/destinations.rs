@@ -119,3 +119,29 @@ async fn a_half_written_file_is_removed_and_a_foreign_one_is_not() {
     open_directory(root.path()).remove_temporaries("000001").await;
     assert_eq!((own.exists(), foreign.exists()), (false, true));
 }
+
+#[tokio::test]
+async fn links_and_write_protection_are_obstacles_to_deletion() {
+    let temporary = tempfile::tempdir().unwrap();
+    let root = temporary.path().canonicalize().unwrap();
+    let (real, linked, archive) = (root.join("real"), root.join("linked"), root.join("archive"));
+    std::fs::create_dir(&real).unwrap();
+    std::os::unix::fs::symlink(&real, &linked).unwrap();
+    let chain = open_directory(&linked).join("chain");
+    assert_eq!(chain.deletion_obstacle().await, None);
+    chain.put("backup/file", "data".into()).await.unwrap();
+    assert_eq!(chain.deletion_obstacle().await, None, "the destination itself may be a link");
+
+    for path in ["chain", "chain/backup", "chain/backup/file"].map(|path| real.join(path)) {
+        std::fs::rename(&path, &archive).unwrap();
+        std::os::unix::fs::symlink(&archive, &path).unwrap();
+        assert_eq!(chain.deletion_obstacle().await, Some(format!("{} is a symbolic link", path.display())));
+        std::fs::remove_file(&path).unwrap();
+        std::fs::rename(&archive, &path).unwrap();
+
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o500)).unwrap();
+        let protected = path.is_dir().then(|| format!("{} is write-protected", path.display()));
+        assert_eq!(chain.deletion_obstacle().await, protected);
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
+    }
+}
