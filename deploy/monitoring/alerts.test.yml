@@ -435,6 +435,13 @@ tests:
         values: 0x600 stale
       - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p2",kind="scheduled",scope="cluster"}'
         values: _x601 0x1018 97200x30
+      # A fast clock has dated this one.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="manual",scope="cluster"}'
+        values: 2600000x1650
+      - series: 'tinykv_scheduler_health_problems{cluster="bad",instance="p1",kind="backup-shrunk",severity="warning"}'
+        values: 1x10 0x20
+      - series: 'tinykv_scheduler_health_problems{cluster="bad",instance="p1",kind="backup-unpruned",severity="warning"}'
+        values: 0x10 1x20
       # Another scope's backups do not help this one.
       - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="scheduled",scope="keyspace/1"}'
         values: 0x1650
@@ -466,15 +473,29 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, scope: cluster }
             exp_annotations:
               summary: "The last good backup of the scope cluster is more than 26 hours old."
-              manual: docs/operate/backup-timer.md#a-backup-is-overdue
+              manual: docs/operate/scheduled-backups.md#a-backup-is-overdue
           - exp_labels: { severity: warning, cluster: bad, scope: keyspace/1 }
             exp_annotations:
               summary: "The last good backup of the scope keyspace/1 is more than 26 hours old."
-              manual: docs/operate/backup-timer.md#a-backup-is-overdue
+              manual: docs/operate/scheduled-backups.md#a-backup-is-overdue
       - alertname: TinyKVBackupOverdue
         eval_time: 27h10m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: bad, scope: keyspace/1 }
             exp_annotations:
               summary: "The last good backup of the scope keyspace/1 is more than 26 hours old."
-              manual: docs/operate/backup-timer.md#a-backup-is-overdue
+              manual: docs/operate/scheduled-backups.md#a-backup-is-overdue
+      - alertname: TinyKVBackupRetention
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, kind: backup-shrunk }
+            exp_annotations:
+              summary: "A scheduled backup reports backup-shrunk. Run tinykv-ctl health."
+              manual: docs/operate/scheduled-backups.md#chains-that-are-not-pruned
+      - alertname: TinyKVBackupRetention
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, kind: backup-unpruned }
+            exp_annotations:
+              summary: "A scheduled backup reports backup-unpruned. Run tinykv-ctl health."
+              manual: docs/operate/scheduled-backups.md#chains-that-are-not-pruned

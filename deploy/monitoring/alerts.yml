@@ -182,15 +182,24 @@ groups:
   - name: tinykv-upkeep
     rules:
       # A manual backup counts as a good one, but only a scheduled one shows that another is due.
+      # A backup that a fast clock has dated in the future does not count.
       - alert: TinyKVBackupOverdue
         expr: |
-          time() - max by (cluster, scope) (tinykv_scheduler_last_backup_seconds) > 26 * 3600
-          and on (cluster, scope) tinykv_scheduler_last_backup_seconds{kind="scheduled"}
+          max by (cluster, scope) (time() - tinykv_scheduler_last_backup_seconds{kind="scheduled"})
+          unless on (cluster, scope) (time() - tinykv_scheduler_last_backup_seconds > -600 <= 26 * 3600)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The last good backup of the scope {{ $labels.scope }} is more than 26 hours old."
-          manual: docs/operate/backup-timer.md#a-backup-is-overdue
+          manual: docs/operate/scheduled-backups.md#a-backup-is-overdue
+
+      - alert: TinyKVBackupRetention
+        expr: max by (cluster, kind) (tinykv_scheduler_health_problems{kind=~"backup-(shrunk|unpruned)"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A scheduled backup reports {{ $labels.kind }}. Run tinykv-ctl health."
+          manual: docs/operate/scheduled-backups.md#chains-that-are-not-pruned
 
       - alert: TinyKVCertificateExpiring
         expr: tinykv_certificate_seconds_left < 30 * 86400

@@ -28,7 +28,7 @@ def systemd_job(root: Path, directory: Path) -> tuple[list[str], dict[str, str],
             command += shlex.split(variables[word[1:]]) if word.startswith("$") else [word]
     # systemd must not retry a run whose flags are invalid.
     invalid = subprocess.run([*command, "--jobs=many"], capture_output=True, timeout=DEADLINE_SECONDS, check=False)
-    assert invalid.returncode == int(unit["RestartPreventExitStatus"]), invalid
+    assert str(invalid.returncode) in unit["RestartPreventExitStatus"].split(), invalid
     return command, variables, None
 
 
@@ -49,4 +49,8 @@ def check_backup_job(cluster: Cluster, command: list[str], variables: dict[str, 
         assert json.loads(run(command)), "the run prints no summary"
         assert recorded() == [("cluster", "scheduled")]
     key_flags = ["--key-file", str(key)] if key else []
-    run(["tinykv", "backup", variables["BACKUP_DESTINATION"], "--verify", *key_flags])
+    # More retries than the job keeps nights must not displace the first backup.
+    for _ in range(21):
+        run(command)
+    listed = run(["tinykv", "backup", variables["BACKUP_DESTINATION"], "--verify", "--json", *key_flags])
+    assert json.loads(listed)["verified"][0]["location"].endswith("chain-000001")

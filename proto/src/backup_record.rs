@@ -24,6 +24,16 @@ pub enum Scope {
     Keyspace(u32),
 }
 
+impl Scope {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        match text {
+            "cluster" => Some(Self::Cluster),
+            "v1" => Some(Self::V1),
+            _ => canonical_id(text.strip_prefix("keyspace/")?).map(Self::Keyspace),
+        }
+    }
+}
+
 impl fmt::Display for Scope {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -50,11 +60,7 @@ impl BackupRecord {
     /// The record in an etcd key and its value.
     pub fn parse(key: &[u8], value: &[u8]) -> Option<Self> {
         let (kind, scope) = str::from_utf8(key).ok()?.strip_prefix(BACKUP_RECORD_PREFIX)?.split_once('/')?;
-        let scope = match scope {
-            "cluster" => Scope::Cluster,
-            "v1" => Scope::V1,
-            _ => Scope::Keyspace(canonical_id(scope.strip_prefix("keyspace/")?)?),
-        };
+        let scope = Scope::parse(scope)?;
         let record =
             Self { seconds: str::from_utf8(value).ok()?.parse().ok()?, is_scheduled: kind == "scheduled", scope };
         let is_number = value.len() <= MAX_DIGITS && value.iter().all(u8::is_ascii_digit);

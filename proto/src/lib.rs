@@ -27,6 +27,7 @@ pub mod keyspace;
 mod member;
 pub mod merge;
 mod problem;
+pub mod pruning_record;
 #[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod server;
 

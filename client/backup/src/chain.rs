@@ -34,7 +34,7 @@ pub struct BackupInfo {
     pub cluster_id: u64,
     /// The timestamp of its transactional data.
     pub timestamp: u64,
-    /// The same as a time.
+    /// The cluster time of that snapshot.
     pub time: SystemTime,
     /// What it covers.
     pub scope: Scope,
@@ -63,7 +63,7 @@ impl Manifest {
             number: self.header.number,
             cluster_id: self.header.cluster_id,
             timestamp: self.header.timestamp,
-            time: SystemTime::UNIX_EPOCH + unix_time(self.header.timestamp),
+            time: SystemTime::UNIX_EPOCH + self.header.time(),
             scope: self.header.scope.clone(),
             keyspaces: self.header.keyspaces.iter().map(|keyspace| keyspace.name.clone()).collect(),
             contents: self.contents,

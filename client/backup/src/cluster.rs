@@ -1,8 +1,11 @@
 //! What backup and restore need from a cluster, and the retries that carry them through an outage.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
+use proto::pruning_record::PruningRecord;
 
 use crate::chain::unix_time;
 use crate::error::{Error, Result};
@@ -21,6 +24,11 @@ pub trait Source: Clone + Send + Sync + 'static {
 
     /// A new timestamp.
     fn timestamp(&self) -> impl Future<Output = Result<u64>> + Send;
+
+    /// The time since 1970. The default takes it from a timestamp, which stays ahead after a clock error.
+    fn cluster_time(&self) -> impl Future<Output = Result<Duration>> + Send {
+        async { Ok(unix_time(self.timestamp().await?)) }
+    }
 
     /// Keeps garbage collection from passing `timestamp`, or fails with [`Error::HoldRefused`]. It takes over an earlier
     /// hold with the same name.
@@ -63,6 +71,11 @@ pub trait Source: Clone + Send + Sync + 'static {
         async { Ok(()) }
     }
 
+    /// Raises or clears the health problems of a scheduled job's pruning.
+    fn record_pruning(&self, _record: &PruningRecord) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// The keys at which the dataset's regions start, in ascending order.
     fn boundaries(&self, dataset: Dataset) -> impl Future<Output = Result<Vec<Bytes>>> + Send;
 
@@ -89,10 +102,9 @@ pub trait Target: Source {
     /// Any key of the range; `None` if the range is empty.
     fn any_key(&self, dataset: Dataset, range: KeyRange) -> impl Future<Output = Result<Option<Bytes>>> + Send;
 
-    /// The time by which raw keys expire, in Unix seconds. The default takes it from a timestamp, which stays ahead
-    /// after a clock error.
+    /// The time by which raw keys expire, in Unix seconds. The default is the cluster time.
     fn unix_seconds(&self) -> impl Future<Output = Result<u64>> + Send {
-        async { Ok(unix_time(self.timestamp().await?).as_secs()) }
+        async { Ok(self.cluster_time().await?.as_secs()) }
     }
 
     /// Writes entries, none of which has expired at `now` (Unix seconds).

@@ -41,6 +41,6 @@ pub use live::LiveCluster;
 pub use model::{Contents, Count, Dataset, Entry, KeyRange, Keyspace, Kind, Scope, State};
 pub use restore::{RestoreOptions, Restored, restore};
 pub use save::{BackupOptions, back_up};
-pub use series::{Pruned, Retention, Scheduled, back_up_and_prune};
+pub use series::{Pruned, Retention, Scheduled, back_up_and_prune, preview_pruning};
 pub use verify::verify;
 pub use work::{Observer, Work};

@@ -8,6 +8,7 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use proto::RESTORE_MARKER_PREFIX as MARKER_PREFIX;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
 use proto::pdpb::ErrorType;
+use proto::pruning_record::PruningRecord;
 
 use crate::cluster::{Hold, Source, Target};
 use crate::error::{Error, Result};
@@ -54,6 +55,10 @@ impl Source for LiveCluster {
         Ok(self.client.transactions().snapshot().await?.ts())
     }
 
+    async fn cluster_time(&self) -> Result<Duration> {
+        Ok(self.client.cluster_time().await?)
+    }
+
     async fn hold(&self, name: &str, timestamp: u64) -> Result<SafePointHold> {
         self.client.hold_safe_point(name, timestamp, HOLD_TTL).await.map_err(hold_error)
     }
@@ -88,6 +93,19 @@ impl Source for LiveCluster {
     async fn record_backup(&self, name: &str, unix_seconds: u64) -> Result<()> {
         let key = format!("{}{name}", proto::BACKUP_RECORD_PREFIX);
         Ok(self.client.scheduler().etcd_put(key.into(), unix_seconds.to_string().into()).await?)
+    }
+
+    async fn record_pruning(&self, record: &PruningRecord) -> Result<()> {
+        let (scheduler, key) = (self.client.scheduler(), record.key());
+        if let Some(value) = record.value() {
+            return Ok(scheduler.etcd_put(key, value).await?);
+        }
+        // A job with another destination may have the same scope.
+        let stored = scheduler.etcd_get(key.clone()).await?.and_then(|value| PruningRecord::parse(&key, &value));
+        if stored.is_some_and(|stored| stored.destination == record.destination) {
+            scheduler.etcd_delete(key).await?;
+        }
+        Ok(())
     }
 
     async fn unfinished_restores(&self) -> Result<Vec<String>> {
@@ -138,10 +156,6 @@ impl Hold for SafePointHold {
 }
 
 impl Target for LiveCluster {
-    async fn unix_seconds(&self) -> Result<u64> {
-        Ok(self.client.cluster_time().await?.as_secs())
-    }
-
     async fn any_key(&self, dataset: Dataset, range: KeyRange) -> Result<Option<Bytes>> {
         let client = self.client_for(dataset);
         Ok(match dataset.kind {

@@ -28,6 +28,9 @@ pub enum Error {
     /// A backup or restore has failed.
     #[error(transparent)]
     Backup(#[from] backup::Error),
+    /// A scheduled backup has succeeded, so a job should not retry it.
+    #[error("the new backup is good, but pruning the old ones failed: {0}")]
+    Pruning(backup::Error),
     /// What was written makes no sense here.
     #[error("{0}")]
     Usage(String),

@@ -91,7 +91,7 @@ async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv: {error}");
-            ExitCode::FAILURE
+            ExitCode::from(if matches!(error, Error::Pruning(_)) { 3 } else { 1 })
         }
     }
 }

@@ -1,4 +1,4 @@
-# A nightly, encrypted backup. Create its two Secrets first, as docs/operate/backup-timer.md describes.
+# A nightly, encrypted backup. Create its two Secrets first, as docs/operate/scheduled-backups.md#run-every-night describes.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -22,6 +22,11 @@ spec:
       activeDeadlineSeconds: 43200
       # A retry must not overlap a pod that is still terminating.
       podReplacementPolicy: Failed
+      # Invalid flags, or a good backup whose pruning has failed.
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: {operator: In, values: [2, 3]}
       template:
         metadata:
           labels: *labels
@@ -53,7 +58,7 @@ spec:
                 - tinykv
                 - backup
                 - $(BACKUP_DESTINATION)
-                - --keep=14
+                - --keep-daily=14
                 - --key-file=/etc/tinykv/backup.key
                 - --rate-limit=20MB
                 - --json

@@ -36,12 +36,13 @@ impl Ctl {
     }
 
     async fn describe_backups(&self, records: &[KeyValue]) -> client::Result<Output> {
-        let newest = newest_by_scope(records);
+        let now_seconds = self.scheduler.cluster_time().await?.as_secs();
+        let newest = newest_by_scope(records, now_seconds);
         let mut names = BTreeMap::new();
         if newest.iter().any(|backup| matches!(backup.scope, Scope::Keyspace(_))) {
             names.extend(self.scheduler.keyspaces().await?.into_iter().map(|keyspace| (keyspace.id, keyspace.name)));
         }
-        Ok(describe(&newest, &names, self.scheduler.cluster_time().await?.as_secs()))
+        Ok(describe(&newest, &names, now_seconds))
     }
 
     /// Asks the leader, and then the other schedulers, which forward the request.
@@ -73,15 +74,21 @@ impl Ctl {
     }
 }
 
+/// `None` for a record that a fast clock has dated in the future. The alert tolerates the same ten minutes.
+fn age(backup: &BackupRecord, now_seconds: u64) -> Option<u64> {
+    (backup.seconds < now_seconds + 600).then(|| now_seconds.saturating_sub(backup.seconds))
+}
+
 /// The newest backup of each scope. The keyspaces come last, the oldest backup first, so a short list has the overdue.
-fn newest_by_scope(records: &[KeyValue]) -> Vec<BackupRecord> {
+fn newest_by_scope(records: &[KeyValue], now_seconds: u64) -> Vec<BackupRecord> {
+    let recency = |backup: &BackupRecord| (age(backup, now_seconds).is_some(), *backup);
     let mut newest = BTreeMap::new();
     for backup in records.iter().filter_map(|record| BackupRecord::parse(&record.key, &record.value)) {
         let known = newest.entry(backup.scope).or_insert(backup);
-        *known = backup.max(*known);
+        *known = std::cmp::max_by_key(backup, *known, recency);
     }
     let mut newest: Vec<_> = newest.into_values().collect();
-    newest.sort_by_key(|backup| matches!(backup.scope, Scope::Keyspace(_)).then_some(backup.seconds));
+    newest.sort_by_key(|backup| matches!(backup.scope, Scope::Keyspace(_)).then(|| recency(backup)));
     newest
 }
 
@@ -97,9 +104,10 @@ fn describe(newest: &[BackupRecord], keyspace_names: &BTreeMap<u32, String>, now
             }
             other => (format!("the {other}"), None),
         };
-        let age = now_seconds.saturating_sub(seconds);
+        let age = age(backup, now_seconds);
+        let when = age.map_or("dated in the future".to_owned(), |age| format!("{} ago", rough_duration(age)));
         let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds));
-        lines.push(format!("last good backup of {subject}: {} ago ({time}, {kind})", rough_duration(age)));
+        lines.push(format!("last good backup of {subject}: {when} ({time}, {kind})"));
         list.push(
             json!({ "scope": label, "keyspace": name, "kind": kind, "unix_seconds": seconds, "age_seconds": age }),
         );
@@ -137,7 +145,7 @@ mod tests {
             let key = format!("{BACKUP_RECORD_PREFIX}{}", key.as_ref()).into();
             pairs.push(KeyValue { key, value: value.to_string().into(), ..Default::default() });
         }
-        describe(&newest_by_scope(&pairs), &[(7, "shop".to_owned())].into(), NOW)
+        describe(&newest_by_scope(&pairs, NOW), &[(7, "shop".to_owned())].into(), NOW)
     }
 
     #[test]
@@ -159,6 +167,14 @@ mod tests {
             "scope": "keyspace/7", "keyspace": "shop", "kind": "scheduled", "unix_seconds": 906_340, "age_seconds": 93_660
         });
         assert_eq!(json!(output)["list"][3], shop);
+    }
+
+    #[test]
+    fn a_record_from_a_fast_clock_has_no_age_and_hides_no_other() {
+        let output = shown(&[("manual/cluster", 2 * NOW), ("scheduled/cluster", 0), ("scheduled/v1", 2 * NOW)]);
+        let list = &json!(output)["list"];
+        assert_eq!(json!([list[0]["age_seconds"], list[1]["age_seconds"]]), json!([NOW, null]));
+        assert!(output.to_text().contains("keyspaces: dated in the future"));
     }
 
     #[test]

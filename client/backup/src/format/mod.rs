@@ -5,17 +5,23 @@
 pub(crate) mod data_file;
 pub(crate) mod names;
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use proto::backup_record;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::chain::unix_time;
 use crate::error::{Error, Result};
 use crate::keys::{self, Keys};
 use crate::model::{Contents, Dataset, KeyRange, Keyspace, Scope};
 
 const PLAIN_FORMAT: u64 = 1;
 const ENCRYPTED_FORMAT: u64 = 2;
+/// Plain or encrypted. Only the documents that need it have it, so earlier releases read all others.
+const FORMAT_3: u64 = 3;
 
 /// What a backup is of. It is fixed when the backup starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,11 +32,37 @@ pub(crate) struct Header {
     pub(crate) parent: Option<String>,
     pub(crate) cluster_id: u64,
     pub(crate) timestamp: u64,
+    /// The cluster time of the snapshot, if the timestamp is ahead of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unix_seconds: Option<u64>,
     pub(crate) scope: Scope,
     pub(crate) keyspaces: Vec<Keyspace>,
 }
 
 impl Header {
+    /// The time of the snapshot since 1970.
+    pub(crate) fn time(&self) -> Duration {
+        self.unix_seconds.map_or(unix_time(self.timestamp), Duration::from_secs)
+    }
+
+    /// The scope in the cluster's records.
+    pub(crate) fn recorded_scope(&self) -> backup_record::Scope {
+        match self.only_keyspace() {
+            Some(keyspace) => backup_record::Scope::Keyspace(keyspace.id),
+            None if self.scope == Scope::ApiV1 => backup_record::Scope::V1,
+            None => backup_record::Scope::Cluster,
+        }
+    }
+
+    /// Serialises a document that contains this header, in the earliest format that can express it.
+    pub(crate) fn encode(&self, document: &impl Serialize, keys: Option<&Keys>) -> Bytes {
+        match (self.unix_seconds, keys) {
+            (Some(_), _) => encode_in_format_3(document, keys),
+            (None, Some(keys)) => encode_encrypted(document, keys),
+            (None, None) => encode(document),
+        }
+    }
+
     /// The keyspace, if the backup covers nothing else.
     pub(crate) fn only_keyspace(&self) -> Option<&Keyspace> {
         self.scope.only_keyspace(&self.keyspaces)
@@ -114,8 +146,16 @@ pub(crate) fn encode(document: &impl Serialize) -> Bytes {
 
 /// The checksum covers the ciphertext, so that corruption is not taken for a wrong key.
 pub(crate) fn encode_encrypted(document: &impl Serialize, keys: &Keys) -> Bytes {
+    envelope(ENCRYPTED_FORMAT, &encrypt(document, keys))
+}
+
+pub(crate) fn encode_in_format_3(document: &impl Serialize, keys: Option<&Keys>) -> Bytes {
+    keys.map_or_else(|| envelope(FORMAT_3, document), |keys| envelope(FORMAT_3, &encrypt(document, keys)))
+}
+
+fn encrypt(document: &impl Serialize, keys: &Keys) -> Ciphertext {
     let body = serde_json::to_vec(document).expect("invariant: all maps have string keys");
-    envelope(ENCRYPTED_FORMAT, &Ciphertext(keys.encrypt(&body).into()))
+    Ciphertext(keys.encrypt(&body).into())
 }
 
 fn envelope(format: u64, body: &impl Serialize) -> Bytes {
@@ -137,14 +177,15 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str, keys: Option
     };
     match serde_json::from_slice::<Version>(bytes).map_err(unreadable)?.format {
         0 => return Err(damaged("is corrupted (there is no format 0)".to_owned())),
-        PLAIN_FORMAT | ENCRYPTED_FORMAT => {}
+        PLAIN_FORMAT | ENCRYPTED_FORMAT | FORMAT_3 => {}
         format => return Err(Error::NewerFormat { file: file.to_owned(), format }),
     }
     let envelope: Envelope = serde_json::from_slice(bytes).map_err(unreadable)?;
     if checksum(envelope.body.get().as_bytes()) != envelope.checksum {
         return Err(damaged("is corrupted (its checksum does not match)".to_owned()));
     }
-    let is_encrypted = envelope.format == ENCRYPTED_FORMAT;
+    let is_encrypted =
+        envelope.format == ENCRYPTED_FORMAT || (envelope.format == FORMAT_3 && envelope.body.get().starts_with('"'));
     let document = if is_encrypted {
         let Ciphertext(ciphertext) = serde_json::from_str(envelope.body.get()).map_err(unreadable)?;
         serde_json::from_slice(&keys::decrypt(keys, &ciphertext, file)?)

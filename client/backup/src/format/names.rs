@@ -2,6 +2,9 @@
 //!
 //! Invariant: only a path that [`parse`] accepts is ever deleted, or read as a data file.
 
+/// The file beside the chains of a series in which the operator has accepted that the data has shrunk.
+pub(crate) const ACCEPTANCE: &str = "shrink-accepted.json";
+
 /// A random id for an attempt, or for one run of the program.
 pub(crate) fn new_id() -> String {
     format!("{:016x}", rand::random::<u64>())

@@ -20,6 +20,8 @@ use crate::work::{Work, parallel};
 const MAX_RANGES: usize = 1024;
 /// No run is assumed to work on an attempt of this age any more.
 const ABANDONED_AFTER: Duration = Duration::from_secs(2 * 24 * 3600);
+/// Timestamps stay ahead of the cluster time after a fast clock. Up to this lead, a timestamp dates its backup.
+const NEGLIGIBLE_LEAD: Duration = Duration::from_secs(30);
 
 /// A backup at one timestamp, and how far it is.
 pub(super) struct Attempt {
@@ -96,6 +98,7 @@ impl Attempt {
         id: &str,
         timestamp: u64,
     ) -> Result<Plan> {
+        let now = source.cluster_time().await?;
         // Listed after the timestamp was taken, so the list has every keyspace with data at that timestamp.
         let keyspaces = keyspaces_in(source, &options.scope).await?;
         let ranges_of = |dataset: Dataset| {
@@ -113,11 +116,13 @@ impl Attempt {
             parent: chain.manifests.last().map(|parent| parent.id.clone()),
             cluster_id: source.cluster_id(),
             timestamp,
+            unix_seconds: (unix_time(timestamp) > now + NEGLIGIBLE_LEAD).then_some(now.as_secs()),
             scope: options.scope.clone(),
             keyspaces,
         };
         let plan = Plan { header, ranges };
-        chain.destination.put(&names::plan(plan.header.number, id), chain.destination.encode(&plan)).await?;
+        let contents = plan.header.encode(&plan, chain.destination.keys());
+        chain.destination.put(&names::plan(plan.header.number, id), contents).await?;
         Ok(plan)
     }
 }

@@ -27,7 +27,7 @@ pub(super) async fn commit<S: Source>(run: &Run<S>, manifest: &Manifest) -> Resu
     // The first read protects a destination that ignores the condition. The second one decides: a retried request
     // reports that the file exists even if its own first try wrote it.
     if destination.get(&path).await?.is_none() {
-        destination.create(&path, destination.encode(manifest)).await?;
+        destination.create(&path, manifest.header.encode(manifest, destination.keys())).await?;
     }
     let winner = Manifest::load(destination, run.number).await?;
     let winner = winner.ok_or_else(|| destination.damaged(&path, "is missing, although it was just written"))?;

@@ -16,12 +16,10 @@ mod range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::backup_record;
-
 use self::attempt::{Attempt, Unfinished};
 pub(crate) use self::commit::delete_all;
 use self::range::Run;
-use crate::chain::{BackupInfo, Chain, MAX_CHAIN, Survey, unix_time};
+use crate::chain::{BackupInfo, Chain, MAX_CHAIN, Survey};
 use crate::cluster::{Hold, Source, retried};
 use crate::destination::Destination;
 use crate::error::{Error, Result};
@@ -128,13 +126,9 @@ pub(crate) async fn extend<S: Source>(source: &S, chain: Chain, options: &Backup
 
 /// Tells the cluster's monitoring of a good backup. A failure only warns, because the backup is complete.
 pub(crate) async fn record<S: Source>(source: &S, header: &Header, options: &BackupOptions) {
-    let scope = match header.only_keyspace() {
-        Some(keyspace) => backup_record::Scope::Keyspace(keyspace.id),
-        None if header.scope == Scope::ApiV1 => backup_record::Scope::V1,
-        None => backup_record::Scope::Cluster,
-    };
+    let scope = header.recorded_scope();
     let name = format!("{}/{scope}", if options.is_scheduled { "scheduled" } else { "manual" });
-    if let Err(error) = retried(|| source.record_backup(&name, unix_time(header.timestamp).as_secs())).await {
+    if let Err(error) = retried(|| source.record_backup(&name, header.time().as_secs())).await {
         options.work.observer.note(&format!("Warning: the cluster's status will not show this backup: {error}"));
     }
 }

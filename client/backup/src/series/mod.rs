@@ -2,40 +2,29 @@
 //!
 //! Invariants:
 //! - A scheduled backup becomes complete only after every file that it needs was read back.
-//! - All chains are of one cluster and scope, so that one job never prunes another's backups.
+//! - A job adds only to a series whose newest backup is of its own cluster and scope.
 
+mod deletion;
+mod inventory;
 mod prune;
+mod retention;
+mod shrink;
 
-use std::num::NonZeroU32;
+use proto::pruning_record::PruningRecord;
 
+use self::inventory::Owner;
+pub use self::prune::Pruned;
+use self::prune::Pruning;
+use self::retention::Dated;
+pub use self::retention::Retention;
 use crate::chain::{BackupInfo, Chain, MAX_CHAIN, Survey};
-use crate::cluster::Source;
+use crate::cluster::{Source, retried};
 use crate::destination::Destination;
 use crate::error::{Error, Result};
 use crate::format::names;
 use crate::save::{self, BackupOptions};
 use crate::verify::verify_chain;
 use crate::work::Work;
-
-/// One full backup a week, if a job runs daily.
-const DEFAULT_CHAIN_LENGTH: NonZeroU32 = NonZeroU32::new(7).unwrap();
-
-/// Which scheduled backups are full, and which are kept.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Retention {
-    /// How many of the newest backups stay restorable. A chain is deleted whole, so more may remain.
-    pub keep: NonZeroU32,
-    /// The most backups in a chain, including its full one.
-    pub chain_length: NonZeroU32,
-}
-
-impl Retention {
-    /// Chains have seven backups, or `keep` if that is less.
-    pub fn keeping(keep: NonZeroU32) -> Self {
-        Self { keep, chain_length: keep.min(DEFAULT_CHAIN_LENGTH) }
-    }
-}
 
 /// The result of [`back_up_and_prune`].
 #[derive(Debug)]
@@ -45,16 +34,6 @@ pub struct Scheduled {
     pub backup: BackupInfo,
     /// What pruning has done, or why it has failed. The new backup is good in either case.
     pub pruned: Result<Pruned>,
-}
-
-/// The result of pruning.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Pruned {
-    /// The number of backups that remain, without those in chains that are known to be damaged.
-    pub kept: u32,
-    /// The paths or URLs of the deleted chains.
-    pub deleted: Vec<String>,
 }
 
 /// Adds a full or incremental backup to a series, verifies it, and deletes the chains that `retention` no longer needs.
@@ -69,39 +48,69 @@ pub async fn back_up_and_prune<S: Source>(
     retention: Retention,
 ) -> Result<Scheduled> {
     let (options, work) = (BackupOptions { is_scheduled: true, ..options.clone() }, &options.work);
-    if let Some(doubt) = destination.doubt() {
-        return Err(Error::Refused(doubt));
-    }
-    let top = destination.reach(work.observer.as_ref()).await?;
-    let mut series = Series::of(destination, &top);
-    if top.iter().any(|name| names::number_of(name) == Some(1)) {
-        return Err(Error::Refused(format!(
-            "{destination} holds a single chain; give --keep a new destination, or the directory that contains the \
-             chains of earlier scheduled backups"
-        )));
-    }
-    if let (None, Some(foreign)) = (series.numbers.last(), top.first()) {
-        return Err(save::not_empty(destination, foreign));
-    }
-
-    let mut damaged = None;
-    let chain = series.chain_to_extend(source.cluster_id(), &options, retention).await?;
+    let mut series = Series::open(destination, work).await?;
+    let was_restoring = is_restoring(source).await;
+    let chain = series.chain_to_extend(source, &options, retention).await?;
     let is_incremental = chain.length() > 0;
     let manifest = match save::extend(source, chain, &options).await {
         Err(Error::Damaged { file, problem }) if is_incremental => {
             report_new_chain(&file, &problem, work);
-            damaged = series.numbers.last().copied();
             save::extend(source, series.add_chain(), &options).await?
         }
         saved => saved?,
     };
     // A concurrent run may have pruned this chain meanwhile.
-    let current = series.numbers.pop().expect("invariant: the backup is in a chain");
+    let current = series.current();
     let backup = manifest.info(&series.chain(current));
     Chain::up_to(&series.chain(current), Some(backup.number)).await?;
     save::record(source, &manifest.header, &options).await;
-    let pruned = prune::prune(&series, backup.number, damaged, retention, work).await;
+
+    let newest = Dated::from(&manifest.header);
+    let owner = Owner { cluster_id: source.cluster_id(), scope: options.scope.clone(), newest };
+    let mut pruning = Pruning::new(&series, owner, retention, work);
+    let pruned = pruning.run(was_restoring || is_restoring(source).await).await;
+    let mut record = PruningRecord::new(manifest.header.recorded_scope(), &recorded_name(destination));
+    (record.has_failed, record.has_shrunk) = (pruned.is_err() || pruning.has_doubts, pruning.has_shrunk);
+    // An earlier release denies this record to a limited certificate.
+    if let Err(error) = retried(|| source.record_pruning(&record)).await
+        && record.value().is_some()
+    {
+        work.observer.note(&format!("Warning: the cluster's health will not show the result of pruning: {error}"));
+    }
     Ok(Scheduled { backup, pruned })
+}
+
+/// What [`back_up_and_prune`] would keep and delete now, unless its backup shows that the data has shrunk. It changes
+/// nothing.
+///
+/// # Errors
+/// That call would refuse the destination, or fail to prune it.
+pub async fn preview_pruning<S: Source>(
+    source: &S,
+    destination: &Destination,
+    options: &BackupOptions,
+    retention: Retention,
+) -> Result<Pruned> {
+    let mut series = Series::open(destination, &options.work).await?;
+    series.chain_to_extend(source, options, retention).await?;
+    let newest = Dated { timestamp: source.timestamp().await?, seconds: source.cluster_time().await?.as_secs() };
+    let owner = Owner { cluster_id: source.cluster_id(), scope: options.scope.clone(), newest };
+    Pruning::new(&series, owner, retention, &options.work).dry().run(is_restoring(source).await).await
+}
+
+/// Whether a restore into the cluster may be unfinished. A certificate that is limited to keyspaces may never ask.
+async fn is_restoring<S: Source>(source: &S) -> bool {
+    match source.unfinished_restores().await {
+        Ok(restores) => !restores.is_empty(),
+        Err(error) => matches!(error, Error::Cluster { is_retryable: true, .. }),
+    }
+}
+
+/// The same for a relative and an absolute path, so that a job can clear the problem of a manual run.
+fn recorded_name(destination: &Destination) -> String {
+    let name = destination.to_string();
+    let path = std::fs::canonicalize(name.strip_prefix("file://").unwrap_or(&name));
+    path.map_or(name, |path| path.display().to_string())
 }
 
 fn report_new_chain(file: &str, problem: &str, work: &Work) {
@@ -116,6 +125,25 @@ pub(crate) struct Series {
 }
 
 impl Series {
+    /// The series in a destination that is to be written.
+    async fn open(destination: &Destination, work: &Work) -> Result<Self> {
+        if let Some(doubt) = destination.doubt() {
+            return Err(Error::Refused(doubt));
+        }
+        let top = destination.reach(work.observer.as_ref()).await?;
+        let series = Self::of(destination, &top);
+        if top.iter().any(|name| names::number_of(name) == Some(1)) {
+            return Err(Error::Refused(format!(
+                "{destination} holds a single chain; give --keep a new destination, or the directory that contains the \
+             chains of earlier scheduled backups"
+            )));
+        }
+        if let (None, Some(foreign)) = (series.numbers.last(), top.iter().find(|name| *name != names::ACCEPTANCE)) {
+            return Err(save::not_empty(destination, foreign));
+        }
+        Ok(series)
+    }
+
     /// The series in a destination that is to be read, if it holds one. `backup` is the user's selection.
     pub(crate) async fn find(destination: &Destination, backup: Option<u32>, work: &Work) -> Result<Option<Self>> {
         let series = Self::of(destination, &destination.reach(work.observer.as_ref()).await?);
@@ -183,9 +211,9 @@ impl Series {
     }
 
     /// The newest chain if it can take another backup, and otherwise a new one. Either is then the last of `numbers`.
-    async fn chain_to_extend(
+    async fn chain_to_extend<S: Source>(
         &mut self,
-        cluster_id: u64,
+        source: &S,
         options: &BackupOptions,
         retention: Retention,
     ) -> Result<Chain> {
@@ -196,7 +224,7 @@ impl Series {
                 Err(Error::Damaged { .. }) => continue,
                 survey => survey?.chain,
             };
-            save::check_origin(&first, cluster_id, &options.scope)?;
+            save::check_origin(&first, source.cluster_id(), &options.scope)?;
             if first.length() > 0 {
                 break;
             }
@@ -207,8 +235,20 @@ impl Series {
                 survey => newest = Some(survey?.chain),
             }
         }
+        // Timestamps can go back when the cluster's directories are restored.
+        let now = source.timestamp().await?;
+        newest.take_if(|chain| chain.manifests.iter().any(|manifest| manifest.header.timestamp > now));
         let has_room = |chain: &Chain| chain.length() < retention.chain_length.get().min(MAX_CHAIN);
-        Ok(newest.filter(|chain| has_room(chain) && !chain.lacks_encryption()).unwrap_or_else(|| self.add_chain()))
+        if let Some(chain) = newest.filter(|chain| has_room(chain) && !chain.lacks_encryption()) {
+            let Some(obstacle) = chain.destination.deletion_obstacle().await else { return Ok(chain) };
+            options.work.observer.note(&format!("Starting a new chain, because {obstacle}"));
+        }
+        Ok(self.add_chain())
+    }
+
+    /// The chain that [`chain_to_extend`](Self::chain_to_extend) has chosen.
+    fn current(&self) -> u32 {
+        *self.numbers.last().expect("invariant: a chain was chosen")
     }
 
     fn add_chain(&mut self) -> Chain {

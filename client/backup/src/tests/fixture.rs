@@ -16,6 +16,49 @@ async fn an_encrypted_series_in_format_2_restores() {
     check(series.join("chain-000001")).await;
 }
 
+/// Its timestamps are 30 days ahead. The first chain is plain, the second encrypted, and the third empty and accepted.
+#[tokio::test]
+async fn a_series_in_format_3_restores_with_its_dates_and_its_agreement() {
+    let keys = Keys::read("fixtures/format-2.key".as_ref()).unwrap();
+    let series = open_directory("fixtures/format-3".as_ref()).with_keys(keys);
+    let start = std::time::UNIX_EPOCH + std::time::Duration::from_secs(memory_cluster::START);
+    let backups = verify(&series, None, &small()).await.unwrap();
+    let found = Vec::from_iter(backups.iter().map(|backup| (backup.time, backup.is_encrypted)));
+    assert_eq!(found, [false, false, true, true, true].map(|is_encrypted| (start, is_encrypted)));
+    check(series.join("chain-000001")).await;
+    check(series.join("chain-000002")).await;
+
+    let source = MemoryCluster::new(1);
+    source.state().now += 31 * job::DAY;
+    let all = Retention { within: std::time::Duration::MAX, ..Default::default() };
+    let reasons = preview_pruning(&source, &series, &full(), all).await.unwrap().reasons;
+    assert_eq!(reasons[1].1, "within");
+}
+
+#[tokio::test]
+#[ignore]
+async fn generate() {
+    let plain = open_directory("fixtures/format-3".as_ref());
+    let enc = plain.clone().with_keys(Keys::read("fixtures/format-2.key".as_ref()).unwrap());
+    let source = sample();
+    source.state().now += 30 * job::DAY;
+    source.timestamp().await.unwrap();
+    source.state().now = memory_cluster::START;
+    let mut r = Retention::keeping(9.try_into().unwrap());
+    r.chain_length = 2.try_into().unwrap();
+    source.state().boundaries.clear();
+    let o = BackupOptions::default();
+    for d in [&plain, &enc] {
+        source.state().data = sample().data();
+        back_up_and_prune(&source, d, &o, r).await.unwrap();
+        change(&source);
+        back_up_and_prune(&source, d, &o, r).await.unwrap();
+    }
+    source.state().data.clear();
+    r.accept_shrink = true;
+    back_up_and_prune(&source, &enc, &o, r).await.unwrap();
+}
+
 async fn check(destination: Destination) {
     let expected = sample();
     assert_eq!(verify(&destination, None, &small()).await.unwrap().len(), 2);

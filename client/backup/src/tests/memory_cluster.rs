@@ -35,6 +35,7 @@ pub(super) struct Inner {
     pub(super) lost_with_markers: Option<fn(&mut Inner)>,
     /// If set, another run finishes the restore after the next write, and clients then leave this data.
     pub(super) taken_over: Option<Data>,
+    pub(super) pruning_record: Bytes,
     /// The times of the last good backups, by the names of their records.
     pub(super) records: BTreeMap<String, u64>,
     /// The numbers of the pages before which a range deletion removes all versions of [`TXN`].
@@ -182,9 +183,20 @@ impl Source for MemoryCluster {
 
     async fn timestamp(&self) -> Result<u64> {
         let mut state = self.state();
-        let (timestamp, data) = (((state.now * 1000) << 18) + state.snapshots.len() as u64, state.data.clone());
+        // Timestamps never go back.
+        let next = state.snapshots.keys().next_back().map_or(0, |last| last + 1);
+        let (timestamp, data) = (next.max((state.now * 1000) << 18), state.data.clone());
         state.snapshots.insert(timestamp, data);
         Ok(timestamp)
+    }
+
+    async fn cluster_time(&self) -> Result<std::time::Duration> {
+        Ok(std::time::Duration::from_secs(self.state().now))
+    }
+
+    async fn record_pruning(&self, record: &proto::pruning_record::PruningRecord) -> Result<()> {
+        self.state().pruning_record = record.value().unwrap_or_default();
+        Ok(())
     }
 
     async fn hold(&self, name: &str, timestamp: u64) -> Result<MemoryHold> {

@@ -18,6 +18,8 @@ pub(super) struct Inner {
     /// Whether data files lose their last byte.
     pub(super) garbles_data: bool,
     pub(super) manifest_fails: bool,
+    /// The directories that are write-protected.
+    pub(super) protected: BTreeSet<String>,
     /// Stops the next write of a manifest: it reports that it has arrived, and waits for permission.
     pub(super) manifest_gate: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
 }
@@ -56,7 +58,8 @@ impl Files for MemoryFiles {
             self.modify(|state| {
                 let contents =
                     contents.slice(..contents.len() - usize::from(state.garbles_data && path.ends_with(".data")));
-                assert!(state.files.insert(path.to_owned(), contents).is_none(), "{path} is overwritten")
+                let is_new = state.files.insert(path.to_owned(), contents).is_none();
+                assert!(is_new || path == format::names::ACCEPTANCE, "{path} is overwritten")
             })
         })
     }
@@ -85,6 +88,10 @@ impl Files for MemoryFiles {
         Box::pin(async move { self.modify(|state| drop(state.files.remove(path))) })
     }
 
+    fn deletion_obstacle<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move { self.state().protected.get(directory).map(|name| format!("{name} is write-protected")) })
+    }
+
     fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
             let name =
@@ -95,7 +102,8 @@ impl Files for MemoryFiles {
 
     fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         let prefix = if directory.is_empty() { String::new() } else { format!("{}/", directory.trim_end_matches('/')) };
-        let paths = self.state().files.keys().filter(|path| path.starts_with(&prefix)).cloned().collect();
+        let inside = |(path, _): (&String, &Bytes)| path.starts_with(&prefix).then(|| path.clone());
+        let paths = self.state().files.range(prefix.clone()..).map_while(inside).collect();
         Box::pin(async move { Ok(paths) })
     }
 }

@@ -4,16 +4,19 @@ mod concurrency;
 mod destinations;
 mod encryption;
 mod fixture;
+mod job;
 mod memory_cluster;
 mod memory_files;
 mod refusals;
 mod restorable;
 mod resume;
+mod retention;
 mod round_trip;
 mod s3;
 mod s3_quirks;
 mod series;
 mod targets;
+mod year;
 
 use std::sync::{Arc, Mutex};
 

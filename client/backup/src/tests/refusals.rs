@@ -47,8 +47,8 @@ async fn a_newer_format_and_a_mixed_chain_are_refused() {
     let second = other.contents().into_iter().filter(|(path, _)| path.starts_with("000002/"));
     files.state().files.extend(second);
     assert_refused(&destination, "another chain").await;
-    files.state().files.insert("000002/manifest.json".to_owned(), r#"{"format": 3, "anything": []}"#.into());
-    assert_refused(&destination, "newer format (3)").await;
+    files.state().files.insert("000002/manifest.json".to_owned(), r#"{"format": 4, "anything": []}"#.into());
+    assert_refused(&destination, "newer format (4)").await;
     assert_refused(&MemoryFiles::new().1, "holds no backup").await;
 }
 

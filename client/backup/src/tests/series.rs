@@ -1,73 +1,8 @@
 //! Scheduled backups: their choice of full or incremental, and their pruning.
 
-use std::num::NonZeroU32;
-use std::time::Duration;
-
 use super::encryption::{new_key, with_key};
-use super::memory_cluster::Data;
+use super::job::{DAY, Job};
 use super::*;
-
-const DAY: u64 = 24 * 3600;
-
-/// A job's cluster and destination, and the data that each night should have saved.
-struct Job {
-    source: MemoryCluster,
-    files: MemoryFiles,
-    destination: Destination,
-    retention: Retention,
-    nights: Vec<Data>,
-}
-
-impl Job {
-    fn new(keep: u32, chain_length: u32) -> Self {
-        let ((files, destination), source) = (MemoryFiles::new(), sample());
-        source.delete(RAW, "session");
-        let [keep, chain_length] = [keep, chain_length].map(|count| NonZeroU32::new(count).unwrap());
-        Self { source, files, destination, retention: Retention { keep, chain_length }, nights: Vec::new() }
-    }
-
-    async fn night(&mut self) -> Result<Scheduled> {
-        self.source.state().now += DAY;
-        let now = self.source.state().now;
-        self.source.put(TXN, "key07", now.to_string(), 0);
-        let options = BackupOptions { resume_within: Some(Duration::ZERO), ..full() };
-        let result = back_up_and_prune(&self.source, &self.destination, &options, self.retention).await;
-        self.nights.extend(result.is_ok().then(|| self.source.data()));
-        result
-    }
-
-    async fn run(&mut self, nights: usize) -> Vec<(u32, u32)> {
-        let mut results = Vec::new();
-        for _ in 0..nights {
-            let Scheduled { backup, pruned } = self.night().await.unwrap();
-            results.push((backup.number, pruned.unwrap().kept));
-        }
-        results
-    }
-
-    /// Checks that every manifest restores, and that they are those of the last nights. Returns their number.
-    async fn restorable(&self) -> usize {
-        let mut restored = Vec::new();
-        for path in self.files.contents().keys().filter_map(|path| path.strip_suffix("/manifest.json")) {
-            let ((chain, number), target) = (path.split_once('/').unwrap(), MemoryCluster::new(2));
-            let options = RestoreOptions { backup: number.parse().ok(), ..everything() };
-            restore(&target, &self.destination.join(chain), &options).await.unwrap();
-            restored.push(target.data());
-        }
-        assert!(restored.iter().all(|data| self.nights.contains(data)));
-        restored.iter().rev().zip(self.nights.iter().rev()).take_while(|(found, saved)| found == saved).count()
-    }
-
-    fn lose_a_data_file(&self, directory: &str) {
-        let is_victim = |path: &String| path.starts_with(directory) && path.ends_with(".data");
-        let path = self.files.contents().into_keys().find(is_victim).unwrap();
-        self.files.state().files.remove(&path);
-    }
-
-    fn has(&self, directory: &str) -> bool {
-        self.files.contents().keys().any(|path| path.starts_with(directory))
-    }
-}
 
 #[tokio::test]
 async fn chains_are_started_and_deleted_whole() {

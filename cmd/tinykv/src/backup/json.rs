@@ -14,6 +14,7 @@ use crate::error::Error;
 pub struct Report {
     pub saved: Option<BackupInfo>,
     pub pruned: Option<Pruned>,
+    pub is_dry_run: bool,
     pub verified: Option<Vec<BackupInfo>>,
 }
 
@@ -26,11 +27,17 @@ impl Report {
             "backup": self.saved.as_ref().map(describe),
             "kept": self.pruned.as_ref().map(|pruned| pruned.kept),
             "deleted_chains": self.pruned.as_ref().map(|pruned| &pruned.deleted),
+            "kept_chains": self.pruned.as_ref().map(|pruned| Vec::from_iter(pruned.reasons.iter().map(kept_chain))),
+            "dry_run": self.is_dry_run,
             "verified": self.verified.as_ref().map(|backups| Vec::from_iter(backups.iter().map(describe))),
             "notes": notes,
         });
         format!("{object}\n")
     }
+}
+
+fn kept_chain((location, reason): &(String, String)) -> Value {
+    json!({ "location": location, "reason": reason })
 }
 
 fn describe(backup: &BackupInfo) -> Value {

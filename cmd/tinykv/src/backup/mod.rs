@@ -4,22 +4,22 @@
 //! the environment variable, so that a scheduled backup cannot lose data to a shell's settings.
 
 mod json;
+mod policy;
 mod progress;
 mod summary;
 
-use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::backup::{
-    BackupOptions, Destination, KeyRange, Keys, LiveCluster, RestoreOptions, Retention, S3Options, Scope, Work,
-};
+use ::backup::{BackupOptions, Destination, KeyRange, Keys, LiveCluster, RestoreOptions, S3Options, Scope, Work};
 use bytes::Bytes;
 use clap::Args;
 use client::Client;
 
 use self::json::Report;
+use self::policy::Policy;
 use self::progress::Progress;
 use crate::KEYSPACE_VARIABLE;
 use crate::error::{Error, Result};
@@ -27,13 +27,10 @@ use crate::output::print;
 use crate::text::bytes_of;
 
 const MAX_JOBS: usize = 256;
-/// The most backups in a chain.
-const MAX_CHAIN: u32 = 1000;
 /// Less than a day, so that a daily job never completes yesterday's snapshot.
 const RESUME_WITHIN: Duration = Duration::from_secs(12 * 3600);
 /// The flags that a verification would ignore.
-const SAVING_FLAGS: [&str; 6] =
-    ["incremental", "keep", "full_every", "resume_within", "allow_range_deletions", "rate_limit"];
+const SAVING_FLAGS: [&str; 4] = ["incremental", "resume_within", "allow_range_deletions", "rate_limit"];
 
 #[derive(Args, Debug)]
 pub struct Backup {
@@ -42,13 +39,9 @@ pub struct Backup {
     /// Add the changes since the newest backup in DEST. If there is none, take a full backup.
     #[arg(long)]
     incremental: bool,
-    /// For a scheduled job: take a full or incremental backup, verify it, and delete what the newest N do not need.
-    #[arg(long, value_name = "N", conflicts_with = "incremental")]
-    keep: Option<NonZeroU32>,
-    /// With --keep: make every Nth backup a full one. The default is 7, or --keep if that is less.
-    #[arg(long, value_name = "N", requires = "keep", conflicts_with = "incremental", value_parser = parse_chain_length)]
-    full_every: Option<NonZeroU32>,
-    /// Resume an interrupted backup only if its snapshot is younger than this. The default is 12h, and 0 with --keep.
+    #[command(flatten)]
+    policy: Policy,
+    /// Resume an interrupted backup only if its snapshot is younger than this. The default is 12h, and 0 with a --keep flag.
     #[arg(long, value_name = "DURATION", value_parser = program::parse_duration)]
     resume_within: Option<Duration>,
     /// Continue through transactional range deletions. The backup may then lack any part of the data that they delete.
@@ -131,6 +124,7 @@ impl Backup {
     /// `keyspace` is the value of the flag. `connect` is not awaited for `--verify`.
     pub async fn run(&self, keyspace: Option<String>, connect: impl Future<Output = Result<Client>>) -> Result<()> {
         let (started, progress, mut report) = (Instant::now(), Arc::new(Progress::new()), Report::default());
+        report.is_dry_run = self.policy.dry_run;
         let result = self.execute(keyspace, connect, progress.clone(), &mut report).await;
         let notes = progress.finish();
         print(match self.json {
@@ -158,18 +152,21 @@ impl Backup {
         let mut options = BackupOptions::default();
         (options.scope, options.incremental, options.work) =
             (scope(keyspace).unwrap_or_default(), self.incremental, work);
-        options.resume_within = self.resume_within.or(Some(self.keep.map_or(RESUME_WITHIN, |_| Duration::ZERO)));
+        let retention = self.policy.retention();
+        options.resume_within = self.resume_within.or(Some(retention.map_or(RESUME_WITHIN, |_| Duration::ZERO)));
         options.allow_range_deletions = self.allow_range_deletions;
         let cluster = LiveCluster::new(connect.await?);
-        let Some(mut retention) = self.keep.map(Retention::keeping) else {
+        let Some(retention) = retention else {
             report.saved = Some(::backup::back_up(&cluster, &destination, &options).await?);
             return Ok(());
         };
-        retention.chain_length = self.full_every.unwrap_or(retention.chain_length);
+        if self.policy.dry_run {
+            report.pruned = Some(::backup::preview_pruning(&cluster, &destination, &options, retention).await?);
+            return Ok(());
+        }
         let scheduled = ::backup::back_up_and_prune(&cluster, &destination, &options, retention).await?;
         report.saved = Some(scheduled.backup);
-        let failed = |error| Error::Usage(format!("the new backup is good, but pruning the old ones failed: {error}"));
-        report.pruned = Some(scheduled.pruned.map_err(failed)?);
+        report.pruned = Some(scheduled.pruned.map_err(Error::Pruning)?);
         Ok(())
     }
 }
@@ -210,11 +207,6 @@ fn scope(keyspace_flag: Option<String>) -> Option<Scope> {
 fn parse_jobs(text: &str) -> Result<NonZeroUsize, String> {
     let jobs = text.parse().ok().filter(|jobs: &NonZeroUsize| jobs.get() <= MAX_JOBS);
     jobs.ok_or_else(|| format!("expected a number from 1 to {MAX_JOBS}"))
-}
-
-fn parse_chain_length(text: &str) -> Result<NonZeroU32, String> {
-    let length = text.parse().ok().filter(|length: &NonZeroU32| length.get() <= MAX_CHAIN);
-    length.ok_or_else(|| format!("expected a number from 1 to {MAX_CHAIN}"))
 }
 
 /// A unit is required: a bare `50` would mean 50 bytes a second to some, and 50 MB to others.

@@ -13,6 +13,9 @@ const MAX_NAMES: usize = 10;
 
 /// What `backup` has achieved; nothing if it has failed at once.
 pub fn backup(destination: &str, report: &Report, elapsed: Duration) -> String {
+    if report.is_dry_run {
+        return report.pruned.as_ref().map(preview).unwrap_or_default();
+    }
     let saved = report.saved.as_ref().map(|backup| saved(backup, report.pruned.as_ref(), elapsed));
     saved.or_else(|| report.verified.as_ref().map(|backups| verified(destination, backups))).unwrap_or_default()
 }
@@ -25,6 +28,13 @@ fn saved(backup: &BackupInfo, pruned: Option<&Pruned>, elapsed: Duration) -> Str
         rows.extend(deleted.iter().map(|chain| ("deleted", chain.clone())));
     }
     format!("{title}\n{}{}", describe(backup, MAX_NAMES), table(&rows))
+}
+
+fn preview(Pruned { kept, deleted, reasons, .. }: &Pruned) -> String {
+    let mut rows: Vec<_> =
+        reasons.iter().map(|(chain, reason)| ("would keep", format!("{chain} ({reason})"))).collect();
+    rows.extend(deleted.iter().map(|chain| ("would delete", chain.clone())));
+    format!("Dry run: a run now would leave {}, including its own\n{}", counted((*kept).into(), "backup"), table(&rows))
 }
 
 fn verified(destination: &str, backups: &[BackupInfo]) -> String {

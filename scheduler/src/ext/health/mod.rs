@@ -6,6 +6,7 @@
 //! Owner: the [`Cluster`], in memory only. Invariants: the list decides nothing, a region that has not served for 30
 //! seconds is in it, a problem disappears with its fault, and no remedy contradicts another fact that is known here.
 
+mod backups;
 mod cautions;
 mod labels;
 mod monitor;
@@ -44,6 +45,7 @@ pub struct Observations {
     pub scheduler_problems: Vec<HealthProblem>,
     /// The etcd keys under [`proto::RESTORE_MARKER_PREFIX`], with their values.
     pub restore_markers: Vec<(bytes::Bytes, bytes::Bytes)>,
+    pub(crate) pruning_records: Vec<proto::pruning_record::PruningRecord>,
 }
 
 impl<E: Engine> Cluster<E> {
@@ -58,6 +60,7 @@ impl<E: Engine> Cluster<E> {
         let mut problems: Vec<_> = observed.unreachable_schedulers.iter().map(unreachable_scheduler).collect();
         problems.extend(observed.corrupted_schedulers.iter().map(corrupted_scheduler));
         problems.extend_from_slice(&observed.scheduler_problems);
+        problems.extend(observed.pruning_records.iter().flat_map(backups::problems));
         problems.extend(self.placement_problems(regions));
         problems.extend(self.label_problems());
         problems.extend(self.clock_problems());

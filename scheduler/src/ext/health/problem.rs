@@ -64,6 +64,8 @@ kinds! {
     SchedulerDiverged "scheduler-diverged" "A scheduler has committed entries that the leader lacks.",
     RepairStalled "repair-stalled" "A repair makes no progress.",
     StoreStalled "store-stalled" "A store runs, but completes no new replica or no heartbeat.",
+    BackupShrunk "backup-shrunk" "A scheduled backup has less than half of an earlier one's data.",
+    BackupUnpruned "backup-unpruned" "A scheduled backup cannot prune its destination.",
 }
 
 impl Kind {

@@ -325,7 +325,19 @@ async fn a_limited_client_reaches_only_the_etcd_keys_of_its_own_backups() {
         call(limited, PUT, allowed.clone()).await.unwrap();
         assert_eq!(admin.etcd_get(allowed.key.clone()).await.unwrap(), Some(allowed.value.clone()));
     }
+    let pruning = |scope: &str| PutRequest { value: "failed s3://b".into(), ..record(&format!("pruning/{scope}")) };
+    for (scope, is_own) in
+        [(format!("keyspace/{shop}"), true), (format!("keyspace/{bank}"), false), ("v1".into(), false)]
+    {
+        let delete = DeleteRangeRequest { key: pruning(&scope).key, ..Default::default() };
+        let all = DeleteRangeRequest { range_end: "\0".into(), ..delete.clone() };
+        assert_eq!(call(limited, PUT, pruning(&scope)).await.is_ok(), is_own);
+        assert_eq!(call(limited, RANGE, read(delete.key.clone())).await.is_ok(), is_own);
+        assert_eq!(call(limited, "/etcdserverpb.KV/DeleteRange", delete).await.is_ok(), is_own);
+        assert_denied(call(limited, "/etcdserverpb.KV/DeleteRange", all).await);
+    }
     let mut denied = vec![
+        PutRequest { value: format!("failed {:201}", "").into(), ..pruning(&format!("keyspace/{shop}")) },
         PutRequest { lease: 1, ..scheduled.clone() },
         PutRequest { prev_kv: true, ..scheduled.clone() },
         PutRequest { ignore_lease: true, ..scheduled.clone() },

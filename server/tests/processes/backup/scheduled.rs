@@ -51,3 +51,29 @@ async fn encrypted_runs_prune_and_never_resume_a_killed_one() {
     Run::start(&target, "restore", &dest, &["--key-file", key_file]).ends_with(0).await;
     assert_same(&transactional(&target.client().await).await, &transactional(&client).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collapse_and_a_failure_to_prune_are_health_problems_until_their_job_clears_them() {
+    use std::os::unix::fs::PermissionsExt;
+    let cluster = cluster_of(1).await;
+    let (client, dest) = (cluster.client().await, destination(&cluster));
+    let run = async |dest: &Path, flags: &[&str], code| {
+        let flags = [&["--keep=1", "--json"], flags].concat();
+        let found = summary(Run::start(&cluster, "backup", dest, &flags), code).await;
+        let problems = client.scheduler().get_health().await.expect("health").problems.into_iter();
+        let kinds = Vec::from_iter(problems.map(|problem| problem.kind).filter(|kind| kind.starts_with("backup-")));
+        json!([found["deleted_chains"].as_array().map(Vec::len), kinds])
+    };
+    load(&client, pairs(0..1, "only", 10)).await;
+    assert_eq!(run(&dest, &[], 0).await, json!([0, []]));
+    client.transactions().load([(key(0), None)]).await.expect("delete");
+    assert_eq!(run(&dest, &[], 0).await, json!([0, ["backup-shrunk"]]));
+    assert_eq!(run(&cluster.folder().join("other"), &[], 0).await, json!([0, ["backup-shrunk"]]));
+    assert_eq!(run(&dest, &["--accept-shrink", "--dry-run"], 0).await, json!([2, ["backup-shrunk"]]));
+
+    let set_mode = |mode| std::fs::set_permissions(dest.join("chain-000001"), PermissionsExt::from_mode(mode));
+    set_mode(0o500).expect("protect the chain");
+    assert_eq!(run(&dest, &["--accept-shrink"], 3).await, json!([null, ["backup-unpruned"]]));
+    set_mode(0o700).expect("release the chain");
+    assert_eq!(run(&dest, &[], 0).await, json!([3, []]));
+}

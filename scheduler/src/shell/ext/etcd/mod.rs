@@ -10,12 +10,12 @@
 mod answers;
 mod backup_records;
 mod concurrency;
+mod health_records;
 mod kv;
 mod lease;
 mod links;
 mod local;
 mod meta_storage;
-mod restore_markers;
 mod route;
 mod tidb_version;
 mod to_leader;

@@ -15,6 +15,7 @@ use proto::metapb::Region;
 use proto::pdpb::{
     BatchScanRegionsResponse, GetRegionResponse, KeyspaceScope, QueryRegionResponse, RequestHeader, ScanRegionsResponse,
 };
+use proto::pruning_record::PruningRecord;
 use proto::{RANGE_DELETION_PREFIX, keyspace};
 use security::limited::{Admission, Checks, Guard, denied};
 use storage::Engine;
@@ -57,7 +58,7 @@ struct V2Request {
     keyspace_id: u32,
 }
 
-/// `etcdserverpb.RangeRequest`.
+/// `RangeRequest` and `DeleteRangeRequest` of `etcdserverpb`.
 #[derive(Message)]
 struct EtcdRead {
     #[prost(bytes = "bytes", tag = "1")]
@@ -127,6 +128,7 @@ impl<E: Engine> Caller<E> {
 
             ("/etcdserverpb.KV", "Range") => self.requests(Self::check_etcd_range),
             ("/etcdserverpb.KV", "Put") => self.requests(Self::check_etcd_put),
+            ("/etcdserverpb.KV", "DeleteRange") => self.requests(Self::check_pruning_record),
             ("/meta_storagepb.MetaStorage", "Get" | "Watch") => {
                 self.requests(|caller, MetaRead { key, range_end }| caller.check_etcd_read(&key, &range_end))
             }
@@ -195,17 +197,27 @@ impl<E: Engine> Caller<E> {
         let id = str::from_utf8(&key).ok().and_then(|key| canonical_id(key.strip_prefix(RANGE_DELETION_PREFIX)?));
         match id.filter(|_| range_end.is_empty()) {
             Some(id) => self.check_id(Some(id)).map(drop),
+            None if PruningRecord::scope_of(&key).is_some() => self.check_pruning_record(EtcdRead { key, range_end }),
             None => self.check_etcd_read(&key, &range_end),
         }
     }
 
-    /// Allows only the records of a keyspace's backups: two short keys, so the caller cannot fill the reserved space.
+    /// Allows only the records of a keyspace's backups: three short keys, so the caller cannot fill the reserved space.
     fn check_etcd_put(&self, request: PutRequest) -> Verdict {
         let PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
         let is_plain = lease == 0 && !(prev_kv || ignore_value || ignore_lease);
-        match BackupRecord::parse(&key, &value).filter(|_| is_plain).map(|record| record.scope) {
+        let scope = BackupRecord::parse(&key, &value).map(|record| record.scope);
+        match scope.or_else(|| Some(PruningRecord::parse(&key, &value)?.scope)).filter(|_| is_plain) {
             Some(Scope::Keyspace(id)) => self.check_id(Some(id)).map(drop),
             _ => Err(denied(&self.names, "an etcd write other than the record of a keyspace's backup")),
+        }
+    }
+
+    /// Allows a keyspace's scheduled backup to read and delete the record of its pruning.
+    fn check_pruning_record(&self, EtcdRead { key, range_end }: EtcdRead) -> Verdict {
+        match PruningRecord::scope_of(&key).filter(|_| range_end.is_empty()) {
+            Some(Scope::Keyspace(id)) => self.check_id(Some(id)).map(drop),
+            _ => Err(denied(&self.names, "an etcd key other than the record of a keyspace's backup")),
         }
     }
 

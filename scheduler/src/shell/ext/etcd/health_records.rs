@@ -1,10 +1,11 @@
-//! Reads the etcd keys with which unfinished restores mark the cluster, for its health.
+//! Reads the etcd keys with which unfinished restores and troubled backups mark the cluster, for its health.
 
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
+use proto::pruning_record::{self, PruningRecord};
 use proto::{RESTORE_MARKER_PREFIX, RESTORE_RECEIPT_PREFIX};
 use storage::Engine;
 
@@ -21,16 +22,22 @@ const WRITE_WAIT: Duration = Duration::from_millis(500);
 impl<E: Engine> Node<E> {
     /// The keys and values of the first markers.
     pub(in crate::shell) fn restore_markers(&self) -> Result<Vec<(Bytes, Bytes)>> {
-        let request = RangeRequest {
-            key: RESTORE_MARKER_PREFIX.into(),
-            range_end: RESTORE_RECEIPT_PREFIX.into(),
-            limit: MAX_MARKERS as i64,
-            ..Default::default()
-        };
+        self.first_pairs(RESTORE_MARKER_PREFIX.into(), RESTORE_RECEIPT_PREFIX.into(), WRITE_WAIT)
+    }
+
+    /// The first valid records. The caller has just waited for writes.
+    pub(in crate::shell) fn pruning_records(&self) -> Result<Vec<PruningRecord>> {
+        let end = format!("{}~", pruning_record::PREFIX);
+        let pairs = self.first_pairs(pruning_record::PREFIX.into(), end.into(), WRITE_WAIT / 10)?;
+        Ok(pairs.iter().filter_map(|(key, value)| PruningRecord::parse(key, value)).collect())
+    }
+
+    fn first_pairs(&self, key: Bytes, range_end: Bytes, wait: Duration) -> Result<Vec<(Bytes, Bytes)>> {
+        let request = RangeRequest { key, range_end, limit: MAX_MARKERS as i64, ..Default::default() };
         // Clients that exhaust the memory for responses must not disable the health report.
         let limit = MAX_MARKERS * MAX_MESSAGE_BYTES;
         let load = |engine| Etcd::open(engine, self.replica.now_ms());
-        let response = match self.in_session(&self.etcd.loaded, WRITE_WAIT, load) {
+        let response = match self.in_session(&self.etcd.loaded, wait, load) {
             Ok(mut etcd) => {
                 etcd.limit_answers(limit);
                 etcd.range(&request)
