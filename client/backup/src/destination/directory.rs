@@ -1,40 +1,14 @@
-//! What a local directory needs besides `object_store`: permissions, and the removal of leftovers.
-//!
-//! Invariant: a file is created only in a directory that its owner alone can enter. A directory that the user has
-//! created keeps its permissions.
+//! What deleting in a local directory needs besides `object_store`: removing leftovers, and finding obstacles.
 
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use crate::format::names;
-
-/// Durably creates a directory and its missing parents.
-pub(super) fn create_private(directory: &Path) -> io::Result<()> {
-    let Some(parent) = directory.parent().filter(|_| !directory.is_dir()) else { return Ok(()) };
-    create_private(parent)?;
-    match DirBuilder::new().mode(0o700).create(directory) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(parent)?.sync_all(),
-    }
-}
-
-/// Makes a file private too, so that a copy of it is.
-pub(super) fn make_private(file: &Path) -> io::Result<()> {
-    match fs::set_permissions(file, Permissions::from_mode(0o600)) {
-        // Some file systems have no permissions, and a concurrent run may have removed the file.
-        Err(error)
-            if [ErrorKind::PermissionDenied, ErrorKind::Unsupported, ErrorKind::NotFound].contains(&error.kind()) =>
-        {
-            Ok(())
-        }
-        result => result,
-    }
-}
 
 /// Removes the half-written files of killed writers, and then the directory if it is empty. Failures only waste space.
 pub(super) fn remove_temporaries(directory: &Path) {

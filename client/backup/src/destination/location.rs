@@ -1,8 +1,9 @@
 //! Parses the location of a destination.
 //!
-//! Invariant: a location that looks like a mistyped URL, or comes with S3 settings, is never taken for a directory.
+//! Invariant: a mistyped URL is never taken for a directory. With S3 flags, neither is `bucket/prefix`, unless
+//! `bucket` is an existing directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::S3Options;
 use crate::error::{Error, Result};
@@ -33,20 +34,25 @@ impl<'a> Location<'a> {
             }
             None => text.into(),
         };
-        if s3.endpoint.is_some() || s3.instance_credentials {
+        if s3.is_set() && is_bare(text) && !text.split('/').next().is_some_and(|first| Path::new(first).is_dir()) {
             return Err(Error::Refused(format!(
-                "{text:?} is a directory, so the --s3 flags would have no effect; write s3://bucket/prefix, or omit them"
+                "{text:?} is a directory, so the --s3 flags would have no effect; write s3://{text} for S3, or else \
+                 ./{text}"
             )));
         }
         Ok(Self::Directory(directory))
     }
 }
 
-/// Whether a directory is named like `bucket/prefix`, in an environment that is set up for S3.
-pub(super) fn resembles_bucket(text: &str, variables: &[(String, String)]) -> bool {
+/// The settings which suggest that a directory with a name like `bucket/prefix` was meant to be in S3.
+pub(super) fn signs_of_bucket(text: &str, s3: &S3Options, variables: &[(String, String)]) -> Option<&'static str> {
     let is_for_s3 = |name: &str| name == "AWS_ACCESS_KEY_ID" || name.starts_with("AWS_ENDPOINT");
-    let is_bare = !text.starts_with(['/', '.']) && !text.contains("://");
-    is_bare && variables.iter().any(|(name, value)| is_for_s3(name) && !value.is_empty())
+    let has_variables = variables.iter().any(|(name, value)| is_for_s3(name) && !value.is_empty());
+    has_variables.then_some("AWS variables").or(s3.is_set().then_some("--s3 flags")).filter(|_| is_bare(text))
+}
+
+fn is_bare(text: &str) -> bool {
+    !text.starts_with(['/', '.']) && !text.contains("://")
 }
 
 fn file_path(url: &str) -> Result<PathBuf> {

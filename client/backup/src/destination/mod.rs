@@ -2,15 +2,17 @@
 //!
 //! Invariant: a file appears whole or not at all, and is durable when its write returns.
 
+mod access;
 mod bucket;
 mod directory;
 mod location;
+mod outage;
+mod problem;
 mod s3;
 mod store;
+mod transport;
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -25,9 +27,6 @@ use crate::format::data_file::{self, Records};
 use crate::format::{self, DataFile, Decoded};
 use crate::keys::{self, Keys};
 use crate::work::{Observer, blocking};
-
-/// How long the first request may take before the user learns that it is being retried.
-const SILENT_WAIT: Duration = Duration::from_secs(3);
 
 /// The result of [`Files::create`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +44,9 @@ pub(crate) enum ReadError {
 
 /// The operations on a destination's files. Paths are relative to the destination, and errors are plain text.
 pub(crate) trait Files: Send + Sync {
+    /// From now on, tells `observer` of requests that wait. `name` is the destination's.
+    fn report_to(&self, _name: &str, _observer: &Arc<dyn Observer>) {}
+
     /// `None` if the file does not exist.
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>>;
 
@@ -82,7 +84,8 @@ pub struct Destination {
     /// Its place among `files`: empty, or a path that ends with a slash.
     prefix: Arc<str>,
     keys: Option<Arc<Keys>>,
-    resembles_bucket: bool,
+    signs_of_bucket: Option<&'static str>,
+    ignores_s3_flags: bool,
 }
 
 impl Destination {
@@ -99,16 +102,16 @@ impl Destination {
     }
 
     pub(crate) fn open_with(location: &str, s3: &S3Options, variables: Vec<(String, String)>) -> Result<Self> {
-        let resembles_bucket = location::resembles_bucket(location, &variables);
-        let store = match Location::parse(location, s3)? {
-            Location::Directory(path) => Store::directory(&path)?,
-            Location::S3(rest) => s3::open(rest, s3, variables)?,
+        let signs_of_bucket = location::signs_of_bucket(location, s3, &variables);
+        let (store, ignores_s3_flags) = match Location::parse(location, s3)? {
+            Location::Directory(path) => (Store::directory(&path)?, s3.is_set()),
+            Location::S3(rest) => (s3::open(rest, s3, variables)?, false),
         };
-        Ok(Self { resembles_bucket, ..Self::new(location, Arc::new(store)) })
+        Ok(Self { signs_of_bucket, ignores_s3_flags, ..Self::new(location, Arc::new(store)) })
     }
 
     pub(crate) fn new(name: &str, files: Arc<dyn Files>) -> Self {
-        Self { name: name.into(), files, prefix: "".into(), keys: None, resembles_bucket: false }
+        Self { name: name.into(), files, prefix: "".into(), keys: None, signs_of_bucket: None, ignores_s3_flags: false }
     }
 
     /// The same destination, which encrypts new backups and can read encrypted ones.
@@ -122,10 +125,8 @@ impl Destination {
 
     /// Why the user may have meant S3, although this is a directory.
     pub(crate) fn doubt(&self) -> Option<String> {
-        self.resembles_bucket.then(|| {
-            format!(
-                "{self} is a local directory, but AWS variables are set; write s3://{self} for S3, or else ./{self}"
-            )
+        self.signs_of_bucket.map(|settings| {
+            format!("{self} is a local directory, but {settings} are set; write s3://{self} for S3, or else ./{self}")
         })
     }
 
@@ -183,15 +184,13 @@ impl Destination {
         Ok(names)
     }
 
-    /// Like [`top`](Self::top), as an operation's first request. It reports a server that does not respond.
-    pub(crate) async fn reach(&self, observer: &dyn Observer) -> Result<Vec<String>> {
-        let mut top = pin!(self.top());
-        if let Ok(names) = tokio::time::timeout(SILENT_WAIT, &mut top).await {
-            return names;
+    /// Like [`top`](Self::top), as an operation's first request. From then on, `observer` learns of outages.
+    pub(crate) async fn reach(&self, observer: &Arc<dyn Observer>) -> Result<Vec<String>> {
+        if self.ignores_s3_flags {
+            observer.note(&format!("Warning: {self} is a directory, so the --s3 flags have no effect"));
         }
-        let seconds = bucket::RETRY_TIME.as_secs();
-        observer.note(&format!("Waiting for {self}; failed requests are retried for {seconds} seconds"));
-        top.await
+        self.files.report_to(&self.name, observer);
+        self.top().await
     }
 
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<String>> {

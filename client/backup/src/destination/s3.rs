@@ -8,7 +8,9 @@ use object_store::path::Path;
 use object_store::{Certificate, ClientConfigKey, ClientOptions};
 
 use super::bucket::Bucket;
+use super::problem::Secrets;
 use super::store::Store;
+use super::transport::Connector;
 use crate::error::{Error, Result};
 
 /// For one file. The library's default of 30 seconds is too short for parallel uploads on a slow link.
@@ -22,6 +24,12 @@ pub struct S3Options {
     pub endpoint: Option<String>,
     /// Whether credentials may come from the machine's or container's role if the environment has no access key.
     pub instance_credentials: bool,
+}
+
+impl S3Options {
+    pub(super) fn is_set(&self) -> bool {
+        self.endpoint.is_some() || self.instance_credentials
+    }
 }
 
 /// Opens `bucket/prefix`.
@@ -53,7 +61,8 @@ pub(super) fn open(location: &str, options: &S3Options, variables: Vec<(String, 
             "AWS_ACCESS_KEY_ID, AWS_SESSION_TOKEN or AWS_REGION contains a space or control character",
         ));
     }
-    let secrets = [secret, token, setting(Key::Client(ClientConfigKey::ProxyUrl))].into_iter().flatten().collect();
+    let secrets =
+        Secrets([secret, token, setting(Key::Client(ClientConfigKey::ProxyUrl))].into_iter().flatten().collect());
 
     let endpoint = options.endpoint.clone().or_else(|| setting(Key::S3Endpoint)).or_else(|| setting(Key::Endpoint));
     let endpoint = endpoint.as_deref().map(parse_endpoint).transpose()?;
@@ -65,7 +74,7 @@ pub(super) fn open(location: &str, options: &S3Options, variables: Vec<(String, 
     // reqwest is built without a default provider. An error means that the process already has one.
     #[allow(deprecated, reason = "it has no post-quantum algorithms, but it is the provider that tonic uses")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    Store::remote(Bucket::new(builder), prefix, secrets)
+    Store::remote(Bucket::new(builder.with_http_connector(Connector(secrets.clone()))), prefix, secrets)
         .map_err(|error| refused(format!("invalid S3 configuration: {error}")))
 }
 

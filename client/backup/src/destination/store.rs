@@ -10,27 +10,45 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
+use super::access::Access;
 use super::bucket::Bucket;
+use super::outage::Outages;
+use super::problem::{self, Problem, Secrets, causes};
 use super::{Created, Files, ReadError, directory};
 use crate::error::{Error, Result};
-use crate::work::blocking;
+use crate::work::{Observer, blocking};
 
 pub(super) struct Store {
     objects: Arc<dyn ObjectStore>,
     prefix: Path,
     backend: Backend,
-    /// Removed from errors, because S3 servers quote the request in theirs.
-    secrets: Vec<String>,
+    outages: Outages,
 }
 
 enum Backend {
-    Directory(PathBuf),
-    Bucket(Box<Bucket>),
+    Directory(PathBuf, Access),
+    Bucket(Box<Bucket>, Secrets),
+}
+
+/// A failed request.
+struct Failure {
+    error: object_store::Error,
+    /// For the user.
+    text: String,
+    /// See [`Problem::is_missing_object`].
+    is_missing_object: bool,
+}
+
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.text
+    }
 }
 
 impl Store {
-    pub(super) fn remote(bucket: Bucket, prefix: Path, secrets: Vec<String>) -> object_store::Result<Self> {
-        Ok(Self { objects: bucket.reader()?, prefix, backend: Backend::Bucket(Box::new(bucket)), secrets })
+    pub(super) fn remote(bucket: Bucket, prefix: Path, secrets: Secrets) -> object_store::Result<Self> {
+        let objects = bucket.reader()?;
+        Ok(Self { objects, prefix, backend: Backend::Bucket(Box::new(bucket), secrets), outages: Outages::default() })
     }
 
     /// The first write creates the directory and its parents.
@@ -42,23 +60,24 @@ impl Store {
             return Err(invalid(format!("{} is not a directory", existing.display())));
         }
         let mut directory = existing.canonicalize().map_err(|error| invalid(error.to_string()))?;
+        let access = Access::below(&directory).map_err(|error| invalid(error.to_string()))?;
         directory.extend(absolute.components().skip(existing.components().count()));
         let prefix = Path::from_absolute_path(&directory).map_err(|error| invalid(error.to_string()))?;
         // Without this option, neither files nor directories are synced.
         let objects = Arc::new(LocalFileSystem::new().with_fsync(true));
-        Ok(Self { objects, prefix, backend: Backend::Directory(directory), secrets: Vec::new() })
+        Ok(Self { objects, prefix, backend: Backend::Directory(directory, access), outages: Outages::default() })
     }
 
     async fn write(&self, path: &str, contents: Bytes, mode: PutMode) -> object_store::Result<()> {
-        let file = match &self.backend {
-            Backend::Bucket(bucket) => return bucket.put(&self.absolute(path), contents, mode).await,
-            Backend::Directory(root) => root.join(path),
+        let (file, access) = match &self.backend {
+            Backend::Bucket(bucket, _) => return bucket.put(&self.absolute(path), contents, mode).await,
+            Backend::Directory(root, access) => (root.join(path), *access),
         };
         let failed = |error: std::io::Error| object_store::Error::Generic { store: "directory", source: error.into() };
         let parent = file.parent().unwrap_or(&file).to_owned();
-        blocking(move || directory::create_private(&parent)).await.map_err(failed)?;
+        blocking(move || access.create_directory(&parent)).await.map_err(failed)?;
         self.objects.put_opts(&self.absolute(path), contents.into(), mode.into()).await?;
-        blocking(move || directory::make_private(&file)).await.map_err(failed)
+        blocking(move || access.apply(&file)).await.map_err(failed)
     }
 
     fn absolute(&self, path: &str) -> Path {
@@ -70,60 +89,85 @@ impl Store {
         path.strip_prefix(self.prefix.as_ref()).unwrap_or(path).trim_start_matches('/').to_owned()
     }
 
-    fn describe(&self, error: object_store::Error) -> String {
-        let mut text = error.to_string();
-        // The innermost cause, such as a refused connection, is often not part of the message.
-        if let Some(cause) = causes(&error).last().map(ToString::to_string).filter(|cause| !text.contains(cause)) {
-            text = format!("{text}: {cause}");
-        }
-        self.secrets.iter().fold(text, |text, secret| text.replace(secret, "[secret]"))
+    /// Runs a request, reports it while it waits, and describes its failure.
+    async fn request<T>(
+        &self,
+        verb: &str,
+        path: &str,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, Failure> {
+        let action = format!("{verb} {}", if path.is_empty() { "its files" } else { path });
+        self.outages.watch(&action, request).await.map_err(|(error, problem)| {
+            let is_missing_object = problem.as_ref().is_some_and(|problem| problem.is_missing_object);
+            let reason = match &self.backend {
+                Backend::Directory(..) => problem::of_directory(&error),
+                Backend::Bucket(_, secrets) => {
+                    problem.unwrap_or_else(|| Problem::unusable(&error, secrets)).to_string()
+                }
+            };
+            Failure { error, text: format!("cannot {verb} it: {reason}"), is_missing_object }
+        })
+    }
+
+    /// Succeeds if the request has failed because the file does not exist. A proxy without its server responds with 404
+    /// too, which must neither make a backup look damaged nor a file deleted.
+    async fn confirm_missing(&self, path: &str, failure: Failure) -> Result<(), String> {
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let is_certain = failure.is_missing_object || matches!(self.backend, Backend::Directory(..));
+        let is_missing = matches!(failure.error, object_store::Error::NotFound { .. })
+            && (is_certain || self.names(parent).await.is_ok_and(|names| names.iter().all(|other| other != name)));
+        if is_missing { Ok(()) } else { Err(failure.text) }
     }
 }
 
 impl Files for Store {
+    fn report_to(&self, name: &str, observer: &Arc<dyn Observer>) {
+        self.outages.report_to(name, observer);
+    }
+
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>> {
         Box::pin(async move {
-            match async { self.objects.get(&self.absolute(path)).await?.bytes().await }.await {
+            let read = async { self.objects.get(&self.absolute(path)).await?.bytes().await };
+            match self.request("read", path, read).await {
                 Ok(contents) => Ok(Some(contents)),
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) if is_media_error(&error) => Err(ReadError::Unreadable(self.describe(error))),
-                Err(error) => Err(ReadError::Other(self.describe(error))),
+                Err(Failure { error, .. }) if is_media_error(&error) => {
+                    Err(ReadError::Unreadable(problem::innermost(&error)))
+                }
+                Err(failure) => self.confirm_missing(path, failure).await.map(|()| None).map_err(ReadError::Other),
             }
         })
     }
 
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(
-            async move { self.write(path, contents, PutMode::Overwrite).await.map_err(|error| self.describe(error)) },
-        )
+        Box::pin(async move { Ok(self.request("write", path, self.write(path, contents, PutMode::Overwrite)).await?) })
     }
 
     fn create<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<Created, String>> {
         Box::pin(async move {
-            match self.write(path, contents.clone(), PutMode::Create).await {
+            match self.request("write", path, self.write(path, contents.clone(), PutMode::Create)).await {
                 Ok(()) => Ok(Created::Written),
-                Err(object_store::Error::AlreadyExists { .. }) => Ok(Created::AlreadyExists),
-                Err(error) if lacks_conditional_writes(&error) => {
+                Err(Failure { error: object_store::Error::AlreadyExists { .. }, .. }) => Ok(Created::AlreadyExists),
+                Err(failure) if lacks_conditional_writes(&failure.error) => {
                     self.put(path, contents).await.map(|()| Created::Written)
                 }
-                Err(error) => Err(self.describe(error)),
+                Err(failure) => Err(failure.text),
             }
         })
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            match self.objects.delete(&self.absolute(path)).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(self.describe(error)),
+            match self.request("delete", path, self.objects.delete(&self.absolute(path))).await {
+                Ok(()) => Ok(()),
+                Err(failure) => self.confirm_missing(path, failure).await,
             }
         })
     }
 
-    fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
+    fn names<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
-            let directory = self.absolute(directory);
-            let top = self.objects.list_with_delimiter(Some(&directory)).await.map_err(|error| self.describe(error))?;
+            let directory = self.absolute(path);
+            let top = self.request("list", path, self.objects.list_with_delimiter(Some(&directory))).await?;
             let paths = top.common_prefixes.iter().chain(top.objects.iter().map(|object| &object.location));
             // S3 consoles create a directory as an empty object with the directory's own name.
             Ok(paths.filter(|path| **path != directory).filter_map(|path| Some(path.filename()?.to_owned())).collect())
@@ -134,13 +178,13 @@ impl Files for Store {
         Box::pin(async move {
             let objects = self.objects.list(Some(&self.absolute(directory)));
             let files = objects.map_ok(|object| self.relative(&object.location));
-            files.try_collect().await.map_err(|error| self.describe(error))
+            Ok(self.request("list", directory, files.try_collect()).await?)
         })
     }
 
     fn remove_temporaries<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            if let Backend::Directory(root) = &self.backend {
+            if let Backend::Directory(root, _) = &self.backend {
                 let path = root.join(directory);
                 blocking(move || directory::remove_temporaries(&path)).await;
             }
@@ -149,17 +193,11 @@ impl Files for Store {
 
     fn deletion_obstacle<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
-            let Backend::Directory(root) = &self.backend else { return None };
+            let Backend::Directory(root, _) = &self.backend else { return None };
             let path = root.join(directory);
             blocking(move || directory::deletion_obstacle(&path)).await
         })
     }
-}
-
-fn causes<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
-    std::iter::successors(Some(error), |error| (*error).source())
 }
 
 fn is_media_error(error: &object_store::Error) -> bool {

@@ -57,7 +57,7 @@ pub async fn back_up<S: Source>(source: &S, destination: &Destination, options: 
     if let Some(doubt) = destination.doubt() {
         options.work.observer.note(&format!("Warning: {doubt}"));
     }
-    let top = destination.reach(options.work.observer.as_ref()).await?;
+    let top = destination.reach(&options.work.observer).await?;
     if top.iter().any(|name| names::chain_number_of(name).is_some()) {
         return Err(Error::Refused(format!(
             "{destination} holds scheduled backups; add to them with --keep, or give an empty destination"

@@ -130,12 +130,12 @@ impl Series {
         if let Some(doubt) = destination.doubt() {
             return Err(Error::Refused(doubt));
         }
-        let top = destination.reach(work.observer.as_ref()).await?;
+        let top = destination.reach(&work.observer).await?;
         let series = Self::of(destination, &top);
         if top.iter().any(|name| names::number_of(name) == Some(1)) {
             return Err(Error::Refused(format!(
                 "{destination} holds a single chain; give --keep a new destination, or the directory that contains the \
-             chains of earlier scheduled backups"
+                 chains of earlier scheduled backups"
             )));
         }
         if let (None, Some(foreign)) = (series.numbers.last(), top.iter().find(|name| *name != names::ACCEPTANCE)) {
@@ -146,7 +146,7 @@ impl Series {
 
     /// The series in a destination that is to be read, if it holds one. `backup` is the user's selection.
     pub(crate) async fn find(destination: &Destination, backup: Option<u32>, work: &Work) -> Result<Option<Self>> {
-        let series = Self::of(destination, &destination.reach(work.observer.as_ref()).await?);
+        let series = Self::of(destination, &destination.reach(&work.observer).await?);
         match (series.numbers.last(), backup) {
             (None, _) => Ok(None),
             (Some(_), None) => Ok(Some(series)),

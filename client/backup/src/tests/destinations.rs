@@ -47,7 +47,6 @@ fn invalid_locations_and_s3_settings_are_refused_without_quoting_secrets() {
         ("gs://bucket", endpoint, keys.to_vec(), "not supported"),
         ("file://relative/path", endpoint, keys.to_vec(), "invalid file URL"),
         ("bucket/prefix", endpoint, keys.to_vec(), "--s3 flags"),
-        ("file:///backups", endpoint, keys.to_vec(), "--s3 flags"),
     ] {
         let options = S3Options { endpoint: Some(endpoint.to_owned()), ..Default::default() };
         let variables =
@@ -93,6 +92,44 @@ async fn scheduled_backups_in_a_directory_are_private_and_pruned_without_a_trace
     assert_eq!(std::collections::BTreeSet::from_iter(modes(root.path())), [0o600, 0o700].into());
     assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o755);
     assert_eq!(restored(&destination).await.data(), source.data());
+}
+
+#[tokio::test]
+async fn backups_inherit_the_group_access_of_a_prepared_directory() {
+    for (prepared, below) in [(0o750, ""), (0o2755, ""), (0o2770, "2026/01-31"), (0o750, "2026/01-31")] {
+        let (source, root) = (sample(), tempfile::tempdir().unwrap());
+        let parent = root.path().join("prepared");
+        std::fs::create_dir(&parent).unwrap();
+        let within_umask = modes(root.path())[0];
+        std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(prepared)).unwrap();
+        for _ in 0..2 {
+            back_up(&source, &open_directory(&parent.join(below)), &incremental()).await.unwrap();
+        }
+        let expected = [0o660, 0o770].map(|mode| mode & prepared & within_umask);
+        assert_eq!(std::collections::BTreeSet::from_iter(modes(&parent)), expected.into(), "{prepared:o}");
+    }
+}
+
+#[tokio::test]
+async fn s3_flags_with_an_evident_directory_only_warn() {
+    let flags = S3Options { endpoint: Some("http://127.0.0.1:1".to_owned()), ..Default::default() };
+    let open = |location: &str| Destination::open_with(location, &flags, Vec::new()).unwrap();
+    assert_eq!(["./new", "../new", "file:///new"].map(|path| open(path).doubt()), [None, None, None]);
+    assert!(open("src/new").doubt().unwrap().contains("--s3 flags are set"));
+
+    let (source, root, mut options) = (sample(), tempfile::tempdir().unwrap(), full());
+    let (destination, notes) = (open(root.path().to_str().unwrap()), Notes::of(&mut options.work));
+    back_up(&source, &destination, &options).await.unwrap();
+    notes.assert_has("the --s3 flags have no effect");
+    assert_eq!(restored(&destination).await.data(), source.data());
+}
+
+#[tokio::test]
+async fn a_directory_fails_in_plain_words() {
+    let root = tempfile::tempdir().unwrap();
+    let destination = open_directory(root.path());
+    destination.put("file", "data".into()).await.unwrap();
+    assert_fails(destination.put("file/x", "data".into()).await, "file/x: cannot write it: Not a directory; move");
 }
 
 #[tokio::test]

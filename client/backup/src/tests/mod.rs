@@ -13,6 +13,7 @@ mod resume;
 mod retention;
 mod round_trip;
 mod s3;
+mod s3_failures;
 mod s3_quirks;
 mod series;
 mod targets;

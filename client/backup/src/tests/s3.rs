@@ -86,7 +86,9 @@ async fn a_wrong_secret_or_bucket_is_an_error() {
     let (server, source) = (Server::start(), sample());
     let error = back_up(&source, &server.open("s3://bucket/a", "hunter2"), &full()).await.unwrap_err().to_string();
     assert!(error.contains("SignatureDoesNotMatch") && !error.contains("hunter2"), "{error}");
-    assert_fails(back_up(&source, &server.open("s3://missing/a", SECRET), &full()).await, "NoSuchBucket");
+    assert!(error.contains("check AWS_SECRET_ACCESS_KEY") && !error.contains('<'), "{error}");
+    let missing = server.open("s3://missing/a", SECRET);
+    assert_fails(back_up(&source, &missing, &full()).await, "the bucket does not exist (NoSuchBucket");
     assert!(source.state().holds.is_empty());
 }
 

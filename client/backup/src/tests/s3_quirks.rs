@@ -6,9 +6,20 @@ use std::net::TcpListener;
 use super::*;
 use crate::destination::Created;
 
+/// Instead of a status: the connection breaks in the middle of a successful response.
+pub(super) const BROKEN: u16 = 0;
+
 /// A server that responds to each request with the status and body that `respond` chooses for its lowercase head.
 /// Returns a destination on it, and the statuses so far.
 pub(super) fn serve(
+    respond: impl Fn(&str) -> (u16, &'static str) + Send + 'static,
+) -> (Destination, Arc<Mutex<Vec<u16>>>) {
+    serve_with(&[], respond)
+}
+
+/// Like [`serve`], with further environment variables.
+pub(super) fn serve_with(
+    settings: &[(&str, &str)],
     respond: impl Fn(&str) -> (u16, &'static str) + Send + 'static,
 ) -> (Destination, Arc<Mutex<Vec<u16>>>) {
     let (listener, statuses) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Mutex::new(Vec::new())));
@@ -22,14 +33,17 @@ pub(super) fn serve(
             stream.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
             let (status, body) = respond(&head);
             sent.lock().unwrap().push(status);
-            let headers = format!("ETag: \"1\"\r\nConnection: close\r\nContent-Length: {}", body.len());
+            let (status, length) = if status == BROKEN { (200, body.len() + 1) } else { (status, body.len()) };
+            let kind = if body.starts_with("<html") { "text/html" } else { "application/xml" };
+            let headers =
+                format!("ETag: \"1\"\r\nConnection: close\r\nContent-Type: {kind}\r\nContent-Length: {length}");
             write!(stream.get_mut(), "HTTP/1.1 {status} Status\r\n{headers}\r\n\r\n{body}").unwrap();
         }
     });
     let variables =
         [("AWS_ACCESS_KEY_ID", "dummy"), ("AWS_SECRET_ACCESS_KEY", "dummy"), ("AWS_ENDPOINT_URL", &endpoint)];
-    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    (Destination::open_with("s3://bucket/501", &S3Options::default(), variables.into()).unwrap(), statuses)
+    let variables = variables.iter().chain(settings).map(|&(name, value)| (name.to_owned(), value.to_owned()));
+    (Destination::open_with("s3://bucket/501", &S3Options::default(), variables.collect()).unwrap(), statuses)
 }
 
 #[tokio::test]
