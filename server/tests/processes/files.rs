@@ -49,6 +49,21 @@ async fn a_file_with_one_bad_row_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_pipes_into_an_import() {
+    let cluster = one_store("1MiB").await;
+    for kind in ["-", "- --raw"] {
+        let run = |command: &str, input: &str| tinykv(&cluster, &format!("{command} {kind}"), input).unwrap();
+        run("import --backslashes literal", "key,value\na,\\server\n");
+        for format in ["csv", "tsv", "jsonl"] {
+            let exported = run(&format!("export --format {format}"), "");
+            run("import", "key,value\na,other\n");
+            run("import", &exported);
+            assert_eq!(run("export", "").trim_end(), r#"{"key":"a","value":"\\\\server"}"#);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_raw_export_keeps_each_expiry() {
     let cluster = one_store("1MiB").await;
     let table = "key,value,expires_at\nforever,Zoë,\ngone,1,2001-01-01T00:00:00Z\nlater,2,2100-01-01T00:00:30Z\n";

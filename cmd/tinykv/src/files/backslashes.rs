@@ -1,8 +1,8 @@
 //! Decides whether the backslashes of a file are text or escapes.
 //!
 //! One meaning holds for the whole file. `C:\Users` can only be text, while `\\server` and `D:\x86` could be either.
-//! Invariant: without a flag, escapes are decoded only if the file shows that an export wrote them. Sorted keys under
-//! the header `key,value` do not show that, because other programs write those too.
+//! Invariant: without a flag or an export's mark, escapes are decoded only with a note, and only if a field reads
+//! better so. Sorted keys under the header `key,value` are not enough, because other programs write those too.
 
 use kv_types::text::unescape;
 
@@ -29,13 +29,19 @@ enum Evidence {
     Foreign,
     /// It is valid as escaped text, but has an escape that no export writes, or is JSON that decoding would break.
     Needless,
+    /// It is a Windows path as it stands, alone or in JSON.
+    Path,
+    /// It resembles another program's notation, but is a single byte, or is JSON once decoded.
+    Byte,
+    /// It reads better decoded, as `C:\\Users`, `{"a":"1\\n2"}` and `caf\xe9` do, but a person may write that too.
+    Likely,
     /// An export and a person could both have written it.
     Either,
 }
 
 fn evidence(text: &str) -> Evidence {
     let Some(bytes) = unescape(text) else { return Evidence::Text };
-    let (mut has_printable, mut has_binary) = (false, false);
+    let (mut has_printable, mut has_binary, mut has_name) = (false, false, false);
     for part in text.split("\\\\") {
         let mut follows_escape = false;
         for rest in part.split("\\x").skip(1) {
@@ -43,20 +49,53 @@ fn evidence(text: &str) -> Evidence {
             has_printable |= (b' '..=b'~').contains(&byte);
             // One high byte is not enough: `\x86` is a common directory name.
             has_binary |= byte.is_ascii_control() || follows_escape;
+            has_name |= byte == 0x86 || rest[2..].starts_with(char::is_alphanumeric);
             follows_escape = rest.len() == 2;
         }
     }
+    let becomes_json = || text.starts_with(['{', '[']) && is_json(&bytes);
     match (has_printable, has_binary) {
-        (false, false) if is_json(text.as_bytes()) && !is_json(&bytes) => Evidence::Needless,
-        (false, false) => Evidence::Either,
+        (false, false) if is_json(text.as_bytes()) => json_evidence(text, &bytes),
+        (false, false) if has_drive(text, r"\") || text.strip_prefix(r"\\").is_some_and(starts_name) => Evidence::Path,
+        (false, false) if !text.replace(r"\\", "").contains('\\') => Evidence::Likely,
+        (false, false) if has_name || (bytes.len() > 1 && is_foreign_notation(text)) => Evidence::Either,
+        (false, false) => Evidence::Likely,
         (true, _) if text != spelling::cell(&bytes) => Evidence::Needless,
+        _ if is_foreign_notation(text) && (bytes.len() == 1 || becomes_json()) => Evidence::Byte,
         _ if is_foreign_notation(text) => Evidence::Foreign,
         (true, _) => Evidence::Protected,
         (false, true) => Evidence::Binary,
     }
 }
 
-fn is_json(text: &[u8]) -> bool {
+/// For a field that is JSON as it stands.
+fn json_evidence(text: &str, decoded: &[u8]) -> Evidence {
+    if !is_json(decoded) {
+        Evidence::Needless
+    } else if has_drive(text, r"\\") || text.split(r#""\\\\"#).skip(1).any(starts_name) {
+        Evidence::Path
+    } else if [r"\\n", r"\\u", r"\\/", r"\\\\"].iter().any(|escape| text.contains(escape)) {
+        Evidence::Likely
+    } else {
+        // `src\\test` is as likely as an escaped tab.
+        Evidence::Either
+    }
+}
+
+fn starts_name(text: &str) -> bool {
+    text.starts_with(|c| c != '\\')
+}
+
+/// Whether `text` has a drive letter, a colon and exactly one `separator`.
+pub fn has_drive(text: &str, separator: &str) -> bool {
+    text.match_indices(':').any(|(colon, _)| {
+        let before = text[..colon].strip_suffix(|c: char| c.is_ascii_alphabetic());
+        before.is_some_and(|before| !before.ends_with(char::is_alphanumeric))
+            && text[colon + 1..].strip_prefix(separator).is_some_and(starts_name)
+    })
+}
+
+pub fn is_json(text: &[u8]) -> bool {
     serde_json::from_slice::<serde_json::Value>(text).is_ok()
 }
 
@@ -64,7 +103,8 @@ fn is_json(text: &[u8]) -> bool {
 fn is_foreign_notation(text: &str) -> bool {
     text.strip_prefix("\\x").is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
         || ["b'", "b\"", r"\x20", r"\x27"].iter().any(|start| text.starts_with(start))
-        || [r"'\x", "\"\\x", r"[\x", r"[^\x", r"-\x", r"\x1b["].iter().any(|part| text.contains(part))
+        || [r"'\x", "\"\\x", r"[\x", r"[^\x", r"\x1b["].iter().any(|part| text.contains(part))
+        || (text.contains('[') && text.contains(r"-\x"))
 }
 
 /// Whether an exported row has backslashes, but nothing that shows them to be escapes.
@@ -80,27 +120,34 @@ pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Resu
         return Ok(Backslashes::Escapes);
     }
     // The line and the text of the first field with each kind of evidence.
-    let mut first: [Option<(u64, String)>; 6] = Default::default();
+    let mut first: [Option<(u64, String)>; 9] = Default::default();
     let mut rows = syntax.rows(source);
     while let Some(row) = rows.read()? {
         for text in row.texts().filter(|text| text.contains('\\')) {
             first[evidence(text) as usize].get_or_insert_with(|| (row.line, excerpt(text)));
         }
     }
-    let [plain, protected, binary, foreign, needless, either] = first.each_ref().map(Option::as_ref);
+    let [plain, protected, binary, foreign, needless, path, byte, likely, either] =
+        first.each_ref().map(Option::as_ref);
     if let Some((line, text)) = plain {
-        let Some((other_line, escaped)) = protected.or(binary).or(foreign) else { return Ok(Backslashes::Literal) };
+        let Some((other_line, escaped)) = protected.or(binary).or(foreign).or(byte) else {
+            return Ok(Backslashes::Literal);
+        };
         let reason = format!("{text} is not escaped, but {escaped} on line {other_line} seems to be");
         return Err(source.error(*line, format!("{reason}; {REMEDY}")));
     }
-    let exported = protected.or(binary).filter(|_| syntax.origin == Origin::LikeExport);
-    if let (Some((line, text)), None) = (exported, needless) {
+    // Weak evidence yields to any field that reads well as it stands. Strong evidence does so only to a path, and not
+    // in the form of an export.
+    let is_export = syntax.origin == Origin::LikeExport;
+    let strong = protected.or(binary).filter(|_| is_export || path.is_none());
+    let weak = byte.or(likely.filter(|_| is_export)).filter(|_| path.or(foreign).is_none());
+    if let (Some((line, text)), None) = (strong.or(weak), needless) {
         notes.push(format!(
             "line {line}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text"
         ));
         return Ok(Backslashes::Escapes);
     }
-    match needless.or([protected, binary, foreign, either].into_iter().flatten().min()) {
+    match needless.or([protected, binary, foreign, path, byte, likely, either].into_iter().flatten().min()) {
         Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {REMEDY}"))),
         None => Ok(Backslashes::Literal),
     }

@@ -3,7 +3,6 @@
 //! Transactional pairs all come from one snapshot, also across an interruption. A safe-point hold protects it from GC.
 //! Nothing protects it from a range deletion, so the export checks for one before it reports success.
 
-use std::io::Write;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,9 +16,12 @@ use kv_types::text::unescape;
 
 use super::part::{Job, Part, check_absent};
 use super::progress::Dataset;
+use super::stream::Stream;
 use super::{Entry, Format, at, ignore_closed_pipe, is_standard_stream, pair_count};
 use crate::error::{Error, Result};
 
+/// How much of a table waits for its header on standard output.
+const LOOKAHEAD_BYTES: usize = 16 << 20;
 /// How long the snapshot of a killed export is kept for resuming.
 const HOLD_TTL: Duration = Duration::from_secs(10 * 60);
 const TORN: &str = "a range deletion (KvDeleteRange or UnsafeDestroyRange) ran during the export. It removes all \
@@ -58,18 +60,15 @@ impl Export {
     }
 
     async fn print(&self, client: &Client, job: &Job) -> Result<()> {
-        let write = |text: String| {
-            let mut out = std::io::stdout().lock();
-            out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(at(Path::new("standard output")))
-        };
-        let (spelling, mut count) = (job.spelling(), 0);
-        write(spelling.header())?;
+        let (mut stream, mut count) = (Stream::new(std::io::stdout(), job.spelling(), LOOKAHEAD_BYTES), 0);
+        let failed = at(Path::new("standard output"));
         let hold = if self.raw { None } else { Some(hold_new_snapshot(client).await?) };
         let scanned = scan(client, job, None, hold.as_ref(), |entries| {
             count += entries.len() as u64;
-            write(entries.iter().map(|entry| spelling.line(entry)).collect())
+            stream.append(entries).map_err(&failed)
         })
-        .await;
+        .await
+        .and_then(|()| stream.finish().map_err(&failed));
         let timestamp = hold.as_ref().map(SafePointHold::ts);
         release(hold).await;
         scanned?;
@@ -109,7 +108,7 @@ impl Export {
     }
 }
 
-/// The bounds that `--from` and `--to` give. A range that can hold no key is a mistake, not an empty export.
+/// The bounds that `--from` and `--to` give. A reversed range is a mistake, not an empty export.
 pub(super) fn key_range(from: &str, to: Option<&str>) -> Result<(Vec<u8>, Option<Vec<u8>>)> {
     let key = |text: &str| {
         unescape(text).map(Vec::from).ok_or_else(|| {
@@ -120,8 +119,12 @@ pub(super) fn key_range(from: &str, to: Option<&str>) -> Result<(Vec<u8>, Option
         (_, Some(to)) if to.is_empty() => {
             Err(Error::Usage("--to is empty; omit it to export up to the last key".to_owned()))
         }
-        (from, Some(to)) if from >= to => {
+        (from, Some(to)) if from > to => {
             Err(Error::Usage("the key range is empty: --from must be less than --to, which is exclusive".to_owned()))
+        }
+        (from, Some(to)) if from == to => {
+            eprintln!("note: the key range is empty, because --from equals --to, which is exclusive");
+            Ok((from, Some(to)))
         }
         range => Ok(range),
     }

@@ -25,7 +25,8 @@ const SMALL_PAIR_BYTES: usize = 64 << 10;
 
 #[derive(Args, Debug)]
 pub struct Import {
-    /// A CSV, TSV or JSON Lines file, or - for standard input.
+    /// A CSV, TSV or JSON Lines file, the output of PostgreSQL's \copy or of `etcdctl get -w json`, or - for standard
+    /// input.
     file: PathBuf,
     /// Write raw instead of transactional data.
     #[arg(long)]

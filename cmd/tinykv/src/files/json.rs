@@ -6,7 +6,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::layout::is_same_name;
-use super::options::{Nulls, ReadOptions};
+use super::options::ReadOptions;
 use super::rows::Row;
 use super::{EXPIRES_AT, excerpt};
 
@@ -59,6 +59,12 @@ pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>
         return Ok(None);
     }
     if text.starts_with('[') {
+        if let Ok((key, value)) = serde_json::from_str(text)
+            && options.key_column.is_none()
+            && options.value_column.is_none()
+        {
+            return Ok(Some(Row { line, key, value, ..Row::default() }));
+        }
         return Err("expected one object per line, found an array; convert it with `jq -c '.[]'`".to_owned());
     }
     let mut fields: Fields = serde_json::from_str(text.strip_suffix(',').unwrap_or(text)).map_err(|error| {
@@ -74,18 +80,14 @@ pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>
     if key == "null" || key.starts_with(['{', '[']) {
         return Err(format!("the key {} must be a string or a number", excerpt(key)));
     }
-    let value = match (value, options.nulls) {
-        ("null", None) => return Err("the value is null; pass --nulls skip, --nulls empty or --nulls text".to_owned()),
-        ("null", Some(Nulls::Skip)) => return Ok(None),
-        ("null", Some(Nulls::Empty)) => "",
-        _ => value,
-    };
+    let value = if value == "null" { options.null_value()? } else { Some(value) };
+    let Some(value) = value else { return Ok(None) };
     let expiry = fields.take(EXPIRES_AT)?.filter(|expiry| *expiry != "null").unwrap_or_default();
     Ok(Some(Row {
         line,
         key: unquote(key)?,
         value: unquote(value)?,
-        is_document: !value.starts_with('"'),
+        is_verbatim: !value.starts_with('"'),
         expiry: unquote(expiry)?,
         ignored_field: fields.0.into_iter().next().map(|(name, _)| name),
         ..Row::default()

@@ -1,6 +1,6 @@
 //! Finds the delimiter, the header and the columns of a table from its first rows.
 
-use super::options::{ReadOptions, parse_delimiter};
+use super::options::{InputFormat, ReadOptions, parse_delimiter};
 use super::records::{self, Dialect, Record};
 use super::source::Source;
 use super::{EXPIRES_AT, Format, excerpt};
@@ -58,6 +58,7 @@ impl Layout {
         let dialect = Dialect {
             delimiter,
             has_quotes: true,
+            is_postgres: false,
             has_comments: false,
             has_hash_keys: false,
             trims_start: false,
@@ -76,17 +77,24 @@ impl Layout {
     }
 
     /// Detects what `options` leave open, and adds to `notes` what the user should know about the result.
-    pub fn detect(source: &Source, format: Format, options: &ReadOptions, notes: &mut Vec<String>) -> Result<Self> {
+    pub fn detect(
+        source: &Source,
+        format: InputFormat,
+        options: &ReadOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<Self> {
         let declared = declared_delimiter(source, options)?;
-        let known = options.delimiter.or(declared).or((format == Format::Tsv).then_some('\t'));
+        let is_postgres = format == InputFormat::Postgres;
+        let known = options.delimiter.or(declared).or((is_postgres || format == InputFormat::Tsv).then_some('\t'));
         let skipped = options.skip_lines + u64::from(declared.is_some());
         let candidates = known.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref);
-        let mut samples: Vec<_> = candidates.iter().map(|each| Sample::read(source, *each, skipped, options)).collect();
+        let mut samples: Vec<_> =
+            candidates.iter().map(|each| Sample::read(source, *each, is_postgres, skipped, options)).collect();
         let named = samples.iter().enumerate().find_map(|(index, sample)| Some((index, sample.find_header(options)?)));
         let (sample, header) = match named {
             Some((index, header)) => (samples.swap_remove(index), Some(header)),
             None => {
-                let mut sample = samples.swap_remove(choose_delimiter(source, &samples)?);
+                let mut sample = samples.swap_remove(choose_delimiter(source, &samples, notes)?);
                 if let Some(error) = sample.error.take() {
                     return Err(error);
                 }
@@ -110,8 +118,10 @@ impl Layout {
             }
             None => layout.use_positions(source, &sample.rows, options, notes)?,
         }
-        layout.doubts_quotes =
-            layout.dialect.delimiter == '\t' && !layout.dialect.trims_start && !sample.shows_quoting(header);
+        layout.doubts_quotes = layout.dialect.delimiter == '\t'
+            && !layout.dialect.trims_start
+            && layout.dialect.has_quotes
+            && !sample.shows_quoting(source, skipped, header);
         if layout.key == layout.value {
             let column = layout.key + 1;
             let reason = format!("column {column} is both key and value; pass --key-column and --value-column");
@@ -191,11 +201,15 @@ impl Layout {
         self.value = value.unwrap_or(usize::from(self.key == 0));
         let Some(first) = rows.first() else { return Ok(()) };
         self.width = self.key.max(self.value) + 1;
-        if key.and(value).is_some() {
+        if key.or(value).is_some() {
             self.width = self.width.max(first.fields.len());
-        } else if key.or(value).is_some() && first.width() > 2 {
-            let reason = format!("the row has {} columns; pass both --key-column and --value-column", first.width());
-            return Err(source.error(first.line, reason));
+        }
+        if key.xor(value).is_some() && self.width > 2 {
+            let (name, column) = if key.is_none() { ("key", self.key + 1) } else { ("value", self.value + 1) };
+            notes.push(format!(
+                "line {}: taking column {column} of {} as the {name}; --{name}-column names another one",
+                first.line, self.width
+            ));
         }
         if options.no_header {
             return Ok(());
@@ -207,7 +221,10 @@ impl Layout {
             let reason = format!("{row} may be a header; pass --header if it is, or --no-header if it is a pair");
             return Err(source.error(first.line, reason));
         }
-        if first.width() == 1 && rows.get(1).is_some_and(|next| next.line > first.line + 1 || next.width() > 1) {
+        if !self.dialect.is_postgres
+            && first.width() == 1
+            && rows.get(1).is_some_and(|next| next.line > first.line + 1 || next.width() > 1)
+        {
             let line = first.line;
             let reason =
                 format!("{row} may be a title; pass --skip-lines {line} if it is, or --no-header if it is a pair");
@@ -227,12 +244,13 @@ struct Sample {
 }
 
 impl Sample {
-    fn read(source: &Source, delimiter: char, skipped: u64, options: &ReadOptions) -> Self {
+    fn read(source: &Source, delimiter: char, is_postgres: bool, skipped: u64, options: &ReadOptions) -> Self {
         let dialect = Dialect {
             delimiter,
-            has_quotes: !options.no_quotes,
+            has_quotes: !options.no_quotes && !is_postgres,
+            is_postgres,
             has_comments: options.comments,
-            has_hash_keys: options.no_comments,
+            has_hash_keys: options.no_comments || is_postgres,
             trims_start: options.trim,
             trims_end: options.trim,
         };
@@ -257,7 +275,12 @@ impl Sample {
         let names =
             [options.key_column.as_deref().unwrap_or("key"), options.value_column.as_deref().unwrap_or("value")];
         let has_column = |row, name| is_name(name) && columns_named(row, name).next().is_some();
-        self.rows.iter().position(|row| !options.no_header && names.iter().all(|name| has_column(row, *name)))
+        // PostgreSQL writes no title.
+        let candidates = if options.format == Some(InputFormat::Postgres) { 1 } else { SAMPLE_ROWS };
+        self.rows
+            .iter()
+            .take(candidates)
+            .position(|row| !options.no_header && names.iter().all(|name| has_column(row, *name)))
     }
 
     /// The header that the flags announce, if no row has the names of both columns.
@@ -268,9 +291,16 @@ impl Sample {
         }
         let index = self.rows.iter().position(|row| row.width() > 1 && !row.resembles_comment()).unwrap_or(0);
         let header = &self.rows[index];
+        let has_number = |row: &Record| row.fields.iter().any(|field| field.trim().parse::<f64>().is_ok());
+        // Names stand out from numbers below them, and a title is often set off by an empty row.
+        let stands_out = |title: &Record| {
+            let is_set_off = !title.resembles_comment() && header.line > title.line + 1;
+            let below = &self.rows[index + 1..];
+            !has_number(header) && (is_set_off || (!below.is_empty() && below.iter().all(has_number)))
+        };
         // If a row such as `id,` or `# id,name` is the header, then the row below it is a pair.
         match self.rows[..index].iter().rfind(|row| row.fields.len() > 1) {
-            Some(row) if !has_names && !has_usual_names(header) => {
+            Some(row) if !has_names && !has_usual_names(header) && !stands_out(row) => {
                 let (line, above) = (header.line, header.line - 1);
                 let remedy = format!(
                     "pass --skip-lines {above} with --header if line {line} is, or with --no-header if line {line} is \
@@ -283,12 +313,28 @@ impl Sample {
     }
 
     /// Whether the file's writer quotes fields: in the header, throughout the first row, or where a field needs it.
-    fn shows_quoting(&self, header: Option<usize>) -> bool {
+    fn shows_quoting(&self, source: &Source, skipped: u64, header: Option<usize>) -> bool {
         let quotes_first_row = match header {
             Some(header) => !self.rows[header].quoted.is_empty(),
             None => self.rows.first().is_some_and(|row| row.quoted.len() == row.fields.len()),
         };
-        quotes_first_row || self.rows.iter().any(Record::needs_quotes)
+        // The next pass reports an error.
+        let mut lines = source.lines(skipped);
+        let mut all = std::iter::from_fn(|| records::read(&mut lines, self.dialect).ok().flatten());
+        quotes_first_row || all.any(|record| record.needs_quotes())
+    }
+
+    /// Whether each row is a key and a list, as in `a,x;y`. The commas of `Lee, Ada;1` and `1,5;a` separate nothing.
+    fn has_lists_after_commas(&self) -> bool {
+        let is_digit = |c: char| c.is_ascii_digit();
+        let is_pair = |row: &Record| match &row.fields[..] {
+            [key, value] => {
+                let is_text = value.starts_with(' ') || (key.ends_with(is_digit) && value.starts_with(is_digit));
+                !is_text && !key.contains(DELIMITERS) && !value.contains('\t')
+            }
+            _ => false,
+        };
+        self.dialect.delimiter == ',' && self.rows.iter().all(is_pair)
     }
 
     fn split_rows(&self) -> usize {
@@ -303,8 +349,9 @@ fn declared_delimiter(source: &Source, options: &ReadOptions) -> Result<Option<c
     Ok(line.split_once('=').filter(|(name, _)| is_same_name(name, "sep")).and_then(|(_, c)| parse_delimiter(c).ok()))
 }
 
-/// The index of the sample whose delimiter splits the most rows. A tie is an error.
-fn choose_delimiter(source: &Source, samples: &[Sample]) -> Result<usize> {
+/// The index of the sample whose delimiter splits the most rows. A tie is an error, unless the name and the rows
+/// both speak for the comma.
+fn choose_delimiter(source: &Source, samples: &[Sample], notes: &mut Vec<String>) -> Result<usize> {
     let most = samples.iter().map(Sample::split_rows).max().unwrap_or(0);
     // With decimal commas, a comma in the title is enough to put the comma ahead of the real delimiter.
     let is_comma_ahead = most > 2 && samples[0].split_rows() == most;
@@ -314,6 +361,11 @@ fn choose_delimiter(source: &Source, samples: &[Sample]) -> Result<usize> {
     match (best.next(), best.next()) {
         (Some(one), Some(other)) if most > 0 => {
             let line = samples[one].rows[0].line;
+            if Format::of(&source.name) == Some(Format::Csv) && samples[one].has_lists_after_commas() {
+                let other = delimiter_argument(samples[other].dialect.delimiter);
+                notes.push(format!("line {line}: splitting at commas; pass --delimiter {other} to split there"));
+                return Ok(one);
+            }
             let [one, other] = [one, other].map(|index| delimiter_argument(samples[index].dialect.delimiter));
             let reason = format!("both {one} and {other} could separate the fields");
             Err(source.error(line, format!("{reason}; pass --delimiter {one} or --delimiter {other}")))

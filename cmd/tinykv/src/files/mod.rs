@@ -1,14 +1,16 @@
 //! `tinykv import` and `tinykv export`: pairs in CSV and JSON Lines files.
 //!
-//! An import reads its input several times: `source` decodes it, `origin`, `layout` and `backslashes` find out how to
-//! read it, `plan` checks every row, and only then `import` writes. Invariants:
+//! An import reads its input several times: `source` decodes it, `reading` finds out how to read it, `plan` checks
+//! every row, and only then `import` writes. Invariants:
 //!
-//! - An ambiguous file is refused before the first write, with the line, the cause and the flag that decides it.
-//! - What any release has exported imports to the same bytes. It needs `--backslashes escapes` only if it has no
-//!   mark and could as well be another program's text.
+//! - A guess is reported in a note. A file that gives no ground for one is refused before the first write, with the
+//!   line, the cause and the flag that decides it.
+//! - An export imports to the same bytes without flags. That of an earlier release needs `--backslashes escapes` only
+//!   if it has no mark and reads as well as another program's text.
 //! - Memory depends on the longest row, not on the number of rows.
 
 mod backslashes;
+mod etcd;
 mod expiry;
 mod export;
 mod import;
@@ -18,11 +20,14 @@ mod options;
 mod origin;
 mod part;
 mod plan;
+mod postgres;
 mod progress;
+mod reading;
 mod records;
 mod rows;
 mod source;
 mod spelling;
+mod stream;
 #[cfg(test)]
 mod tests;
 

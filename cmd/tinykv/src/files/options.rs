@@ -8,9 +8,9 @@ use super::Format;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Reading the file")]
 pub struct ReadOptions {
-    /// The format. By default it follows from the file name, or else from the first line.
+    /// The format. By default it follows from the file name and the content.
     #[arg(long, value_enum, ignore_case = true)]
-    pub(super) format: Option<Format>,
+    pub(super) format: Option<InputFormat>,
     /// The encoding of a file without a byte order mark, such as windows-1252 or shift_jis. The default is UTF-8.
     #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     pub(super) encoding: Option<&'static Encoding>,
@@ -50,9 +50,12 @@ pub struct ReadOptions {
     /// Read every line that starts with # as a pair.
     #[arg(long, conflicts_with = "comments")]
     pub(super) no_comments: bool,
-    /// What a JSON value of null means. By default it is refused.
+    /// What a JSON null or PostgreSQL's \N means as a value. By default it is refused.
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(super) nulls: Option<Nulls>,
+    /// In PostgreSQL's text format, keep a column that looks like bytea as text.
+    #[arg(long)]
+    pub(super) no_bytea: bool,
     /// Accept a row with a value and an empty key.
     #[arg(long)]
     pub(super) allow_empty_key: bool,
@@ -63,18 +66,75 @@ pub struct ReadOptions {
 
 impl ReadOptions {
     /// The flags that were passed, but mean nothing in `format`.
-    pub(super) fn unused_in(&self, format: Format) -> Vec<&'static str> {
-        let for_tables = [
-            ("--delimiter", self.delimiter.is_some()),
-            ("--header", self.header),
-            ("--no-header", self.no_header),
-            ("--trim", self.trim),
-            ("--quotes", self.quotes),
-            ("--no-quotes", self.no_quotes),
+    pub(super) fn unused_in(&self, format: InputFormat) -> Vec<&'static str> {
+        use InputFormat::{Csv, Etcd, Jsonl, Postgres, Tsv};
+        let (is_csv, is_table) = (matches!(format, Csv | Tsv), matches!(format, Csv | Tsv | Postgres));
+        let flags = [
+            ("--delimiter", self.delimiter.is_some(), is_table),
+            ("--header", self.header, is_table),
+            ("--no-header", self.no_header, is_table),
+            ("--trim", self.trim, is_table),
+            ("--quotes", self.quotes, is_csv),
+            ("--no-quotes", self.no_quotes, is_table),
+            ("--nulls", self.nulls.is_some(), !is_csv),
+            ("--no-bytea", self.no_bytea, format == Postgres),
+            ("--backslashes", self.backslashes.is_some(), is_csv || format == Jsonl),
+            ("--key-column", self.key_column.is_some(), format != Etcd),
+            ("--value-column", self.value_column.is_some(), format != Etcd),
         ];
-        let for_json = [("--nulls", self.nulls.is_some())];
-        let unused = if format == Format::Jsonl { &for_tables[..] } else { &for_json[..] };
-        unused.iter().filter(|(_, is_passed)| *is_passed).map(|(flag, _)| *flag).collect()
+        flags.into_iter().filter(|(_, is_passed, applies)| *is_passed && !applies).map(|(flag, ..)| flag).collect()
+    }
+
+    /// The value that stands for a null, or `None` if its row is skipped.
+    pub(super) fn null_value(&self) -> Result<Option<&'static str>, String> {
+        match self.nulls {
+            None => Err("the value is null; pass --nulls skip, --nulls empty or --nulls text".to_owned()),
+            Some(Nulls::Skip) => Ok(None),
+            Some(Nulls::Empty) => Ok(Some("")),
+            Some(Nulls::Text) => Ok(Some("null")),
+        }
+    }
+}
+
+/// The formats of an export, and those that only an import knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum InputFormat {
+    Csv,
+    Tsv,
+    Jsonl,
+    /// The default text format of PostgreSQL's \copy.
+    Postgres,
+    /// The output of `etcdctl get -w json`.
+    Etcd,
+}
+
+impl InputFormat {
+    pub(super) fn of_export(self) -> Option<Format> {
+        match self {
+            Self::Csv => Some(Format::Csv),
+            Self::Tsv => Some(Format::Tsv),
+            Self::Jsonl => Some(Format::Jsonl),
+            Self::Postgres | Self::Etcd => None,
+        }
+    }
+
+    pub(super) fn description(self) -> &'static str {
+        match self {
+            Self::Csv | Self::Tsv => "a table",
+            Self::Jsonl => "JSON Lines",
+            Self::Postgres => "PostgreSQL's text format",
+            Self::Etcd => "etcdctl's JSON",
+        }
+    }
+}
+
+impl From<Format> for InputFormat {
+    fn from(format: Format) -> Self {
+        match format {
+            Format::Csv => Self::Csv,
+            Format::Tsv => Self::Tsv,
+            Format::Jsonl => Self::Jsonl,
+        }
     }
 }
 

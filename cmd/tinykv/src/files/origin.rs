@@ -1,14 +1,14 @@
 //! Recognises the files that an export of any release writes.
 //!
 //! Such a file has an export's header, its spelling of every pair, and keys in ascending order. Nothing in it is a
-//! title, a comment or padding.
+//! title, a comment or padding. Marked JSON lines can be in any order, as `sort` and `cat` leave them.
 
-use super::Format;
 use super::layout::Layout;
-use super::options::{Backslashes, ReadOptions};
-use super::rows::Syntax;
+use super::options::ReadOptions;
+use super::rows::{Decoding, Syntax};
 use super::source::Source;
 use super::spelling::{MARKED_LINE_END, Spelling};
+use super::{Format, backslashes};
 use crate::error::Result;
 
 /// What is known about the program that wrote a file.
@@ -47,21 +47,25 @@ pub fn export_syntax(source: &Source, format: Format, options: &ReadOptions) -> 
 fn origin_of(source: &Source, syntax: &Syntax, spelling: Spelling, header: &str) -> Origin {
     let (mut rows, mut previous, mut is_marked) = (syntax.rows(source), None, header != spelling.header());
     let (mut lines, mut length) = (source.lines(u64::from(!header.is_empty())), header.len() as u64);
+    let (mut is_ascending, mut marks_each_line) = (true, spelling.format == Format::Jsonl);
     while let Ok(Some(row)) = rows.read() {
-        let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Backslashes::Escapes), lines.read()) else {
+        let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Decoding::Escapes), lines.read()) else {
             return Origin::Other;
         };
         length += line.len() as u64;
         let before_mark = line.strip_suffix(MARKED_LINE_END).filter(|_| spelling.format == Format::Jsonl);
         let unmarked = before_mark.map(|text| format!("{text}\n"));
         is_marked |= unmarked.is_some();
-        let is_ascending = previous.as_ref().is_none_or(|previous| *previous < entry.key);
-        if !is_ascending || !spelling.could_write(unmarked.as_deref().unwrap_or(line), [&row.key, &row.value], &entry) {
+        marks_each_line &= unmarked.is_some() || !backslashes::is_ambiguous([row.key.as_str(), row.value.as_str()]);
+        is_ascending &= previous.as_ref().is_none_or(|previous| *previous < entry.key);
+        if !(is_ascending || marks_each_line)
+            || !spelling.could_write(unmarked.as_deref().unwrap_or(line), [&row.key, &row.value], &entry)
+        {
             return Origin::Other;
         }
         previous = Some(entry.key);
     }
-    match (length == source.length(), is_marked) {
+    match (length == source.length() && (is_ascending || is_marked), is_marked) {
         (false, _) => Origin::Other,
         (true, false) => Origin::LikeExport,
         (true, true) => Origin::MarkedExport,

@@ -12,8 +12,8 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::progress::{self, Dataset};
-use super::spelling::{MARKED_LINE_END, Spelling};
-use super::{Entry, Format, at, backslashes};
+use super::spelling::Spelling;
+use super::{Entry, Format, at};
 use crate::error::{Error, Result};
 
 /// What an export was asked to write.
@@ -108,18 +108,7 @@ impl Part {
     /// Appends pairs, and records the progress.
     pub fn append(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(last) = entries.last() else { return Ok(()) };
-        let (spelling, mut text, mut needs_mark) = (self.job.spelling(), String::new(), false);
-        for entry in entries {
-            let line = spelling.line(entry);
-            text.push_str(&line);
-            if line.contains('\\') && backslashes::is_ambiguous(spelling.fields(entry).each_ref().map(String::as_str)) {
-                needs_mark = true;
-                if spelling.format == Format::Jsonl {
-                    text.pop();
-                    text.push_str(MARKED_LINE_END);
-                }
-            }
-        }
+        let (text, needs_mark) = self.job.spelling().lines(entries);
         self.file.write_all(text.as_bytes()).map_err(at(&self.path))?;
         self.digest.write(text.as_bytes());
         let content = &mut self.content;

@@ -1,11 +1,11 @@
 //! Checks a whole input before an import writes any of it, and then yields its pairs.
 
-use super::layout::{Layout, is_same_name};
-use super::options::{Backslashes, ReadOptions};
-use super::origin::{Origin, export_syntax};
-use super::rows::{Row, Rows, Syntax};
+use super::layout::is_same_name;
+use super::options::ReadOptions;
+use super::reading::Reading;
+use super::rows::{Decoding, Row, Rows, Syntax};
 use super::source::Source;
-use super::{EXPIRES_AT, Entry, Format, backslashes, excerpt};
+use super::{EXPIRES_AT, Entry, excerpt};
 use crate::error::Result;
 
 /// The highest values of the stores' `storage.max-key-size` and `raftstore.max-entry-size`.
@@ -16,7 +16,7 @@ const MAX_PAIR_BYTES: usize = 32 << 20;
 pub struct Plan {
     pub source: Source,
     syntax: Syntax,
-    backslashes: Backslashes,
+    decoding: Decoding,
     pub summary: Summary,
     /// What the user should know about how the file is read.
     pub notes: Vec<String>,
@@ -37,28 +37,12 @@ pub struct Summary {
 impl Plan {
     /// Reads and checks all of `source`, for an import of raw or transactional data.
     pub fn new(source: Source, options: &ReadOptions, is_raw: bool) -> Result<Self> {
-        let format = match options.format.or(Format::of(&source.name)) {
-            Some(format) => format,
-            None => guess_format(&source, options)?,
-        };
-        let (mut notes, unused) = (Vec::new(), options.unused_in(format));
-        if !unused.is_empty() {
-            let kind = if format == Format::Jsonl { "JSON Lines" } else { "a table" };
-            notes.push(format!("is read as {kind}, so {} has no effect; --format overrides that", unused.join(" ")));
-        }
-        let syntax = match export_syntax(&source, format, options)? {
-            Some(syntax) => syntax,
-            None => {
-                let layout = (format != Format::Jsonl).then(|| Layout::detect(&source, format, options, &mut notes));
-                Syntax { layout: layout.transpose()?, options: options.clone(), origin: Origin::Other }
-            }
-        };
-        let backslashes = match options.backslashes {
-            Some(backslashes) => backslashes,
-            None => backslashes::detect(&source, &syntax, &mut notes)?,
-        };
-        let mut plan = Self { source, syntax, backslashes, summary: Summary::default(), notes };
-        let (summary, remarks) = plan.check_rows(is_raw)?;
+        let mut notes = Vec::new();
+        let reading = Reading::detect(&source, options, &mut notes)?;
+        let explain = |error| reading.explain(error);
+        let (source, syntax, decoding) = reading.prepare(source, options, &mut notes).map_err(explain)?;
+        let mut plan = Self { source, syntax, decoding, summary: Summary::default(), notes };
+        let (summary, remarks) = plan.check_rows(is_raw).map_err(explain)?;
         plan.source.check_unchanged()?;
         plan.summary = summary;
         let Remarks { comments, unquoted, padded, odd, ignored } = remarks;
@@ -74,7 +58,7 @@ impl Plan {
         let (mut summary, mut remarks) = (Summary::default(), Remarks::default());
         let (mut rows, mut digest) = (self.syntax.rows(&self.source), crc64fast::Digest::new());
         while let Some(row) = rows.read()? {
-            let entry = row.to_entry(self.backslashes).and_then(|entry| self.check(entry, is_raw));
+            let entry = row.to_entry(self.decoding).and_then(|entry| self.check(entry, is_raw));
             let entry = entry.map_err(|reason| self.source.error(row.line, reason))?;
             self.remark(&row, &mut remarks);
             for number in [entry.key.len() as u64, entry.value.len() as u64, entry.expires_at.unwrap_or(u64::MAX)] {
@@ -155,26 +139,8 @@ pub struct Entries<'a> {
 
 impl Entries<'_> {
     pub fn read(&mut self) -> Result<Option<Entry>> {
-        let Plan { source, backslashes, .. } = self.plan;
-        let entry = |row: Row| row.to_entry(*backslashes).map_err(|reason| source.error(row.line, reason));
+        let Plan { source, decoding, .. } = self.plan;
+        let entry = |row: Row| row.to_entry(*decoding).map_err(|reason| source.error(row.line, reason));
         self.rows.read()?.map(entry).transpose()
     }
-}
-
-/// The format of an input whose name does not tell, by its first line that is neither blank nor a comment.
-fn guess_format(source: &Source, options: &ReadOptions) -> Result<Format> {
-    let mut lines = source.lines(options.skip_lines);
-    while let Some((_, line)) = lines.read()? {
-        let line = line.trim();
-        if line.starts_with("key\tvalue") || line.starts_with("key\t\"value\"") {
-            return Ok(Format::Tsv);
-        }
-        if !line.is_empty() && !line.starts_with("//") && !line.starts_with('#') {
-            // A table's first key may start with a bracket too, as in `{user}:1`.
-            let inner = line.trim_start_matches(['[', '{', ' ']);
-            let is_json = inner.len() < line.len() && (inner.is_empty() || inner.starts_with('"'));
-            return Ok(if is_json { Format::Jsonl } else { Format::Csv });
-        }
-    }
-    Ok(Format::Csv)
 }

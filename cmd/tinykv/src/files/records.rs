@@ -1,8 +1,9 @@
-//! Splits lines into the records of RFC 4180.
+//! Splits lines into the records of RFC 4180, or of PostgreSQL's text format.
 //!
 //! The `csv` crate never reports malformed quoting: it drops the quotes of `"a" b`, and an unclosed quote takes the
 //! rest of the file into one field. An import must refuse both. A property test compares the two on valid input.
 
+use super::postgres;
 use super::source::{Lines, MAX_ROW_BYTES};
 use crate::error::Result;
 
@@ -15,6 +16,8 @@ pub struct Dialect {
     pub delimiter: char,
     /// Whether a field may be enclosed in double quotes.
     pub has_quotes: bool,
+    /// Whether a backslash protects a delimiter, and `\.` ends the data.
+    pub is_postgres: bool,
     /// Whether lines that start with `#` are skipped.
     pub has_comments: bool,
     /// Whether a line that starts with `#` is known to be no comment.
@@ -58,10 +61,23 @@ impl Record {
         self.width() == 0 && self.quoted.iter().all(|column| self.fields[*column].is_empty())
     }
 
-    /// Whether a quoted field has a tab or a doubled quote, which shows that quotes are syntax. One that spans lines
-    /// shows nothing: two stray quotes make such a field of all rows between them.
+    /// Whether a quoted field has a tab, a doubled quote or a line break, which shows that quotes are syntax.
     pub fn needs_quotes(&self) -> bool {
-        self.multiline_column().is_none() && self.quoted.iter().any(|column| self.fields[*column].contains(['\t', '"']))
+        let has = |special: &[char]| self.quoted.iter().any(|column| self.fields[*column].contains(special));
+        has(&['"']) || (has(&['\t', '\r', '\n']) && !self.could_be_rows())
+    }
+
+    /// Whether it spans lines that are tab-separated rows themselves, as the lines between two stray quotes do.
+    fn could_be_rows(&self) -> bool {
+        let is_row = |line: &str| line.split('\t').count() >= self.fields.len().max(2) && !line.starts_with('\t');
+        self.multiline_column().is_some() && {
+            let quote = |column| if self.quoted.contains(&column) { "\"" } else { "" };
+            let fields = self.fields.iter().enumerate().map(|(column, field)| format!("{0}{field}{0}", quote(column)));
+            let text = Vec::from_iter(fields).join("\t");
+            let mut lines = text.rsplit(['\r', '\n']);
+            lines.next().is_some_and(is_row)
+                && lines.all(|line| is_row(line) || line.trim().is_empty() || line.starts_with('#'))
+        }
     }
 
     /// The first field with a line break.
@@ -80,6 +96,9 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
             Some(line) => break line,
         }
     };
+    if dialect.is_postgres && postgres::is_end(rest) {
+        return postgres::check_rest_is_blank(lines).map(|()| None);
+    }
     let starts_with_hash = !dialect.has_hash_keys && rest.starts_with('#');
     let mut record = Record { line, fields: Vec::new(), quoted: Vec::new(), starts_with_hash };
     let is_padding = |c| c == ' ' && c != dialect.delimiter;
@@ -108,7 +127,13 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
             }
             rest = rest.trim_start_matches(is_padding);
         } else {
-            let (text, after) = rest.split_at(rest.find([dialect.delimiter, '\r', '\n']).unwrap_or(rest.len()));
+            let mut is_escaped = false;
+            let end = rest.find(|c| {
+                let ends = matches!(c, '\r' | '\n') || (c == dialect.delimiter && !is_escaped);
+                is_escaped = dialect.is_postgres && c == '\\' && !is_escaped;
+                ends
+            });
+            let (text, after) = rest.split_at(end.unwrap_or(rest.len()));
             field.push_str(if dialect.trims_end { text.trim_end_matches(is_padding) } else { text });
             rest = after;
         }

@@ -4,20 +4,50 @@ use bytes::Bytes;
 use kv_types::text::unescape;
 
 use super::layout::{Layout, delimiter_argument};
-use super::options::{Backslashes, ReadOptions};
+use super::options::ReadOptions;
 use super::origin::Origin;
 use super::records::{self, Record};
 use super::source::{Lines, Source};
-use super::{Entry, excerpt, expiry, json};
+use super::{Entry, etcd, excerpt, expiry, json, postgres};
 use crate::error::Result;
+
+/// How the text of a field becomes bytes.
+#[derive(Clone, Copy, Debug)]
+pub enum Decoding {
+    Literal,
+    Escapes,
+    /// With the types of the key and the value.
+    Postgres {
+        is_bytea: [bool; 2],
+    },
+    Base64,
+}
+
+impl Decoding {
+    /// `column` is 0 for a key and 1 for a value.
+    fn apply(self, text: &str, column: usize) -> Result<Bytes, String> {
+        let decoded = match self {
+            Self::Literal => Ok(Bytes::copy_from_slice(text.as_bytes())),
+            Self::Escapes => unescape(text).ok_or(
+                "a backslash must be followed by xNN or another backslash; --backslashes literal keeps backslashes \
+                 as text",
+            ),
+            Self::Postgres { is_bytea } if is_bytea[column] => postgres::bytea(text).ok_or("expected bytea"),
+            Self::Postgres { .. } => postgres::unescape(text)
+                .ok_or(r"a backslash ends the line; write \n for a line break, or \\ for a backslash"),
+            Self::Base64 => etcd::decode(text).ok_or("expected base64; --format jsonl reads keys and values as text"),
+        };
+        decoded.map_err(|reason| format!("{}: {reason}", excerpt(text)))
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct Row {
     pub line: u64,
     pub key: String,
     pub value: String,
-    /// Whether the value is JSON other than a string, whose backslashes belong to JSON.
-    pub is_document: bool,
+    /// Whether the value is not to be decoded: it is JSON other than a string, or stands for a null.
+    pub is_verbatim: bool,
     /// Empty if the pair never expires.
     pub expiry: String,
     /// A JSON field that is not imported.
@@ -29,21 +59,28 @@ pub struct Row {
 impl Row {
     /// The fields in which a backslash may start an escape.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
-        [self.key.as_str()].into_iter().chain((!self.is_document).then_some(self.value.as_str()))
+        [self.key.as_str()].into_iter().chain((!self.is_verbatim).then_some(self.value.as_str()))
     }
 
-    pub fn to_entry(&self, backslashes: Backslashes) -> Result<Entry, String> {
-        let bytes = |text: &str, is_document: bool| {
-            if is_document || backslashes == Backslashes::Literal {
-                return Ok(Bytes::copy_from_slice(text.as_bytes()));
-            }
-            unescape(text).ok_or_else(|| {
-                let reason = "a backslash must be followed by xNN or another backslash";
-                format!("{}: {reason}; --backslashes literal keeps backslashes as text", excerpt(text))
-            })
-        };
-        let (key, value) = (bytes(&self.key, false)?, bytes(&self.value, self.is_document)?);
+    pub fn to_entry(&self, decoding: Decoding) -> Result<Entry, String> {
+        let for_value = if self.is_verbatim { Decoding::Literal } else { decoding };
+        let (key, value) = (decoding.apply(&self.key, 0)?, for_value.apply(&self.value, 1)?);
         Ok(Entry { key, value, expires_at: expiry::parse(self.expiry.trim())? })
+    }
+
+    /// Replaces PostgreSQL's NULLs. `None` if the row is skipped.
+    fn without_nulls(mut self, options: &ReadOptions) -> Result<Option<Self>, String> {
+        if self.value == postgres::NULL {
+            let Some(value) = options.null_value()? else { return Ok(None) };
+            (self.value, self.is_verbatim) = (value.to_owned(), true);
+        }
+        if self.key == postgres::NULL {
+            return Err("the key is null; fill it in, or leave the row out".to_owned());
+        }
+        if self.expiry == postgres::NULL {
+            self.expiry.clear();
+        }
+        Ok(Some(self))
     }
 }
 
@@ -68,7 +105,7 @@ impl Syntax {
 
     /// Whether a record that is no comment holds a pair. Fails if it may or may not.
     fn is_pair(&self, layout: &Layout, record: &Record) -> Result<bool, String> {
-        if self.is_export() {
+        if self.is_export() || (layout.dialect.is_postgres && record.fields.len() > 1) {
             return Ok(true);
         }
         if record.resembles_comment() {
@@ -122,14 +159,25 @@ impl Syntax {
             ));
         }
         let unquoted_field = self.doubtful_field(layout, &record);
-        if let Some(field) = unquoted_field.as_ref().filter(|_| !self.is_export()) {
+        if let Some(field) = unquoted_field.as_ref().filter(|_| !self.is_export() && !has_usual_quotes(layout, &record))
+        {
             let remedy = "pass --no-quotes to keep them, or --quotes to remove them";
             return Err(format!("the quotes of {field} may be text in a tab-separated file; {remedy}"));
         }
         let mut take = |column: usize| record.fields.get_mut(column).map(std::mem::take).unwrap_or_default();
         let (key, value, expiry) = (take(layout.key), take(layout.value), layout.expiry.map(take).unwrap_or_default());
-        Ok(Some(Row { line: record.line, key, value, expiry, unquoted_field, ..Row::default() }))
+        let row = Row { line: record.line, key, value, expiry, unquoted_field, ..Row::default() };
+        if layout.dialect.is_postgres { row.without_nulls(&self.options) } else { Ok(Some(row)) }
     }
+}
+
+/// Whether a CSV writer would quote the record so: all but its numbers, or the fields that a spreadsheet quotes.
+fn has_usual_quotes(layout: &Layout, record: &Record) -> bool {
+    let pair = [layout.key, layout.value].map(|column| (record.quoted.contains(&column), &record.fields[column]));
+    let is_special = |field: &str| field.is_empty() || field.contains([',', ';']) || field.trim() != field;
+    record.multiline_column().is_none()
+        && (pair.iter().all(|(is_quoted, field)| *is_quoted || field.is_empty() || field.parse::<f64>().is_ok())
+            || pair.iter().all(|(is_quoted, field)| !is_quoted || is_special(field) || field.starts_with('#')))
 }
 
 /// One pass over the rows.

@@ -41,6 +41,8 @@ pub struct Source {
     start: u64,
     /// The length and modification time when it was opened.
     version: (u64, SystemTime),
+    /// Whether its lines are the pairs of the user's file, and not the lines of that file.
+    is_derived: bool,
 }
 
 impl Source {
@@ -59,12 +61,12 @@ impl Source {
 
     /// Copies `input` to a temporary file without a name.
     pub fn spool(name: &Path, mut input: impl Read, encoding: Option<&'static Encoding>) -> Result<Self> {
-        let copy = tempfile::tempfile().and_then(|mut file| io::copy(&mut input, &mut file).map(|_| file));
-        let file = copy.map_err(|error| {
-            let (name, directory) = (name.display(), std::env::temp_dir());
-            Error::Usage(format!("cannot copy {name} to {}: {error}; TMPDIR sets the directory", directory.display()))
-        })?;
-        Self::new(name, file, encoding)
+        Self::new(name, temporary_copy(name, |file| io::copy(&mut input, file).map(drop))?, encoding)
+    }
+
+    /// A temporary source of the same name, into which `fill` writes one line for each pair.
+    pub fn derive(&self, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<Self> {
+        Ok(Self { is_derived: true, ..Self::new(&self.name, temporary_copy(&self.name, fill)?, None)? })
     }
 
     fn new(name: &Path, file: File, encoding: Option<&'static Encoding>) -> Result<Self> {
@@ -81,7 +83,7 @@ impl Source {
         };
         let (encoding, start) = Encoding::for_bom(head).unwrap_or((encoding.unwrap_or(unmarked), 0));
         let version = version(&file).map_err(at(name))?;
-        Ok(Self { name: name.to_owned(), file, encoding, start: start as u64, version })
+        Ok(Self { name: name.to_owned(), file, encoding, start: start as u64, version, is_derived: false })
     }
 
     /// The length of the content in bytes, without a byte order mark.
@@ -98,7 +100,17 @@ impl Source {
     }
 
     pub fn error(&self, line: u64, reason: impl Into<String>) -> Error {
+        if self.is_derived {
+            return Error::Usage(format!("{} pair {line}: {}", self.name.display(), reason.into()));
+        }
         Error::Line { path: self.name.clone(), line, reason: reason.into() }
+    }
+
+    /// The text after the first `skipped` lines as UTF-8, however long its lines are.
+    pub fn text(&self, skipped: u64) -> Result<impl Read + '_> {
+        let mut lines = self.lines(0);
+        while lines.number < skipped && lines.read()?.is_some() {}
+        Ok(Text(lines))
     }
 
     /// The lines after the first `skipped` ones.
@@ -116,6 +128,13 @@ impl Source {
     }
 }
 
+fn temporary_copy(name: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<File> {
+    tempfile::tempfile().and_then(|mut file| fill(&mut file).map(|()| file)).map_err(|error| {
+        let (name, directory) = (name.display(), std::env::temp_dir());
+        Error::Usage(format!("cannot copy {name} to {}: {error}; TMPDIR sets the directory", directory.display()))
+    })
+}
+
 fn version(file: &File) -> io::Result<(u64, SystemTime)> {
     let metadata = file.metadata()?;
     Ok((metadata.len(), metadata.modified()?))
@@ -127,6 +146,26 @@ enum State {
     Ended,
     /// A malformed byte follows the decoded text.
     Malformed,
+}
+
+struct Text<'a>(Lines<'a>);
+
+impl Read for Text<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let Self(lines) = self;
+        while lines.taken == lines.text.len() {
+            match lines.state {
+                State::Reading => lines.decode_chunk().map_err(|error| io::Error::other(error.to_string()))?,
+                State::Ended => break,
+                State::Malformed => {
+                    return Err(io::Error::other(format!("the text is not valid {}", lines.source.encoding.name())));
+                }
+            }
+        }
+        let length = (&lines.text.as_bytes()[lines.taken..]).read(buffer)?;
+        lines.taken += length;
+        Ok(length)
+    }
 }
 
 /// One pass over a [`Source`]. A line ends with LF, CR LF or CR.

@@ -3,13 +3,13 @@
 //! A spreadsheet runs `=1+1` and turns `007` into 7, quoted or not. Escaping one character keeps such a field text.
 //! The usual apostrophe would not do: some spreadsheets drop it, and an import could not tell it from the user's own.
 //!
-//! A file whose backslashes could be taken for text gets a mark that CSV and JSON parsers do not see: quotes around
-//! `value` alone in a table's header, or a tab at the end of a JSON line. Standard output never has one.
+//! An export whose backslashes could be taken for text gets a mark that CSV and JSON parsers do not see: quotes around
+//! `value` alone in a table's header, or a tab at the end of a JSON line.
 
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::{EXPIRES_AT, Entry, Format};
+use super::{EXPIRES_AT, Entry, Format, backslashes};
 
 /// What replaces the line feed of a marked JSON line.
 pub const MARKED_LINE_END: &str = "\t\n";
@@ -61,7 +61,7 @@ impl Spelling {
     }
 
     /// The key and the value, before the format's own quoting.
-    pub fn fields(self, entry: &Entry) -> [String; 2] {
+    fn fields(self, entry: &Entry) -> [String; 2] {
         let spell = if self.format == Format::Jsonl { readable } else { cell };
         [spell(&entry.key), spell(&entry.value)]
     }
@@ -69,6 +69,23 @@ impl Spelling {
     pub fn line(self, entry: &Entry) -> String {
         let [key, value] = self.fields(entry);
         self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES)
+    }
+
+    /// The lines of an export, and whether it needs the mark for them. JSON lines carry it themselves.
+    pub fn lines(self, entries: &[Entry]) -> (String, bool) {
+        let (mut text, mut needs_mark) = (String::new(), false);
+        for entry in entries {
+            let [key, value] = self.fields(entry);
+            text.push_str(&self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES));
+            if backslashes::is_ambiguous([&key, &value]) {
+                needs_mark = true;
+                if self.format == Format::Jsonl {
+                    text.pop();
+                    text.push_str(MARKED_LINE_END);
+                }
+            }
+        }
+        (text, needs_mark)
     }
 
     /// Whether some release writes `entry` as `line`, which has the key and value `fields`.

@@ -2,13 +2,6 @@
 
 use super::*;
 
-#[track_caller]
-fn assert_refused(command: &str, content: &str, line: u64, flags: &[&str]) {
-    let message = plan(command, content).err().unwrap_or_else(|| panic!("accepted: {content:?}")).to_string();
-    let names_flags = flags.iter().all(|flag| message.contains(flag));
-    assert!(message.contains(&format!(" line {line}: ")) && names_flags, "{message}");
-}
-
 const BACKSLASH_FLAGS: [&str; 2] = ["--backslashes literal", "--backslashes escapes"];
 
 #[test]
@@ -59,10 +52,14 @@ fn sorted_keys_do_not_make_another_notation_an_escape() {
 }
 
 #[test]
-fn escaped_bytes_need_the_flag_in_a_file_that_no_export_wrote() {
-    assert_refused("a.csv", "key,value\nb,Zo\\xc3\\xab\na,1\n", 2, &BACKSLASH_FLAGS);
+fn a_windows_path_is_not_decoded_for_the_sake_of_another_field() {
     assert_refused("a.csv", "key,value\nb,\\x40home\na,\\\\server\n", 2, &BACKSLASH_FLAGS);
-    assert_refused("a.csv", "a,ends with \\x00\n", 1, &BACKSLASH_FLAGS);
+    assert_refused("a.csv", "key,value\na,\\x01\nb,D:\\x86\n", 2, &BACKSLASH_FLAGS);
+    assert_refused("a.csv", "key,value\nb,C:\\\\Users\na,1\n", 2, &BACKSLASH_FLAGS);
+    for json in [r#"{"p":"C:\\new"}"#, r#"{"p":"\\\\nas\\new"}"#, r#"{"p":"src\\test"}"#] {
+        let line = format!("{{\"key\":\"a\",\"value\":{}}}\n", serde_json::Value::from(json));
+        assert_refused("-", &line, 1, &BACKSLASH_FLAGS);
+    }
 }
 
 #[test]
@@ -70,7 +67,7 @@ fn an_exported_file_is_marked_only_if_its_backslashes_could_be_text() {
     let entries = [entry("a", r"C:\Users"), entry("b", "1")];
     let [table, lines] = [Format::Csv, Format::Jsonl].map(|format| export_file(format, &entries));
     assert_eq!(table, "key,\"value\"\na,C:\\\\Users\nb,1\n");
-    assert_eq!(lines, export(Format::Jsonl, &entries).replacen('\n', "\t\n", 1));
+    assert_eq!(lines, unmarked_export(Format::Jsonl, &entries).replacen('\n', "\t\n", 1));
     assert_eq!(csv::Reader::from_reader(table.as_bytes()).headers().unwrap(), vec!["key", "value"]);
     assert!(lines.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()));
     for content in [&table, &lines] {
@@ -129,13 +126,6 @@ fn the_first_pair_is_not_taken_for_the_header() {
     assert_eq!(read("a.csv --header", "id,\na,\n"), [entry("a", "")]);
     let message = plan("a.csv --no-header --key-column a", "a,1\nb,2\n").err().unwrap().to_string();
     assert!(message.contains("as a number"), "{message}");
-}
-
-#[test]
-fn one_column_flag_does_not_choose_among_three_columns() {
-    assert_refused("a.csv --key-column 1", "a,1,5\n", 1, &["--value-column"]);
-    assert_refused("a.csv --key-column 1", "a,1,\nb,1,5\n", 2, &["--value-column"]);
-    assert_eq!(read("a.csv --key-column 1 --value-column 2", "a,1,5\n"), [entry("a", "1")]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Files as people save them, and exports that must come back unchanged.
 
+mod dumps;
 mod guesses;
+mod released;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,6 +17,7 @@ use super::plan::Plan;
 use super::progress::Dataset;
 use super::source::Source;
 use super::spelling::{Spelling, cell};
+use super::stream::Stream;
 use super::{Entry, Format};
 use crate::error::Result;
 
@@ -39,6 +42,20 @@ fn read(command: &str, content: impl AsRef<[u8]>) -> Vec<Entry> {
     let plan = plan(command, content).unwrap_or_else(|error| panic!("{error}: {}", content.escape_ascii()));
     let mut entries = plan.entries();
     std::iter::from_fn(|| entries.read().unwrap()).collect()
+}
+
+#[track_caller]
+fn assert_refused(command: &str, content: &str, line: u64, flags: &[&str]) {
+    let message = plan(command, content).err().unwrap_or_else(|| panic!("accepted: {content:?}")).to_string();
+    let names_flags = flags.iter().all(|flag| message.contains(flag));
+    assert!(message.contains(&format!(" line {line}: ")) && names_flags, "{message}");
+}
+
+#[track_caller]
+fn read_with_note(command: &str, content: &str, note: &str) -> Vec<Entry> {
+    let (entries, notes) = (read(command, content), plan(command, content).unwrap().notes);
+    assert!(notes.iter().any(|each| each.contains(note)), "{content:?}: {notes:?}");
+    entries
 }
 
 fn entry(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Entry {
@@ -68,6 +85,15 @@ fn export_file(format: Format, entries: &[Entry]) -> String {
 
 /// What an export writes to standard output.
 fn export(format: Format, entries: &[Entry]) -> String {
+    let (mut out, has_expiry) = (Vec::new(), entries.iter().any(|entry| entry.expires_at.is_some()));
+    let mut stream = Stream::new(&mut out, Spelling { format, has_expiry }, usize::MAX);
+    entries.chunks(2).for_each(|page| stream.append(page).unwrap());
+    stream.finish().unwrap();
+    String::from_utf8(out).unwrap()
+}
+
+/// What commits aacd2bc2 and a00e504a write to standard output.
+fn unmarked_export(format: Format, entries: &[Entry]) -> String {
     let spelling = Spelling { format, has_expiry: entries.iter().any(|entry| entry.expires_at.is_some()) };
     entries.iter().fold(spelling.header(), |text, entry| text + &spelling.line(entry))
 }
@@ -281,7 +307,12 @@ fn a_spreadsheet_neither_runs_nor_converts_an_exported_cell() {
 
 fn awkward_bytes() -> impl Strategy<Value = Vec<u8>> {
     let text = r#"([-=+@#'" ,;|\t\r\n\\.07eë\u{feff}]|x64|key|value|sep=){0,6}"#;
-    prop_oneof![prop::collection::vec(any::<u8>(), 0..6), text.prop_map(String::into_bytes)]
+    let notation = r#"\\[N.]|\\x(00|ff){0,2}|(C:|\\)?\\(new|Users|x86)|\{"(kvs|header)":"(C:)?\\{1,2}[nU"]"\}|b'\x00'"#;
+    prop_oneof![
+        prop::collection::vec(any::<u8>(), 0..6),
+        notation.prop_map(String::into_bytes),
+        text.prop_map(String::into_bytes)
+    ]
 }
 
 fn entries(pairs: BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Entry> {
@@ -293,6 +324,7 @@ proptest! {
     fn any_export_imports_to_the_same_bytes(
         pairs in prop::collection::btree_map(awkward_bytes(), awkward_bytes(), 0..5),
         expires_at in prop::option::of(1..4_000_000_000_u64),
+        name in "-|a|a\\.(csv|tsv|jsonl)",
     ) {
         let mut entries = entries(pairs);
         for (name, format) in [("a.csv", Format::Csv), ("a.jsonl", Format::Jsonl)] {
@@ -301,9 +333,14 @@ proptest! {
             prop_assert_eq!(&read_unmarked(name, released), &entries);
         }
         entries.iter_mut().step_by(2).for_each(|entry| entry.expires_at = expires_at);
+        let command = if expires_at.is_some() { name + " --raw" } else { name };
         for format in [Format::Csv, Format::Tsv, Format::Jsonl] {
-            prop_assert_eq!(&read_unmarked("- --raw", export(format, &entries)), &entries);
-            prop_assert_eq!(&read("- --raw", export_file(format, &entries)), &entries);
+            let (piped, unmarked) = (export(format, &entries), unmarked_export(format, &entries));
+            prop_assert_eq!(&read(&command, &piped), &entries);
+            prop_assert_eq!(&read(&command, export_file(format, &entries)), &entries);
+            prop_assert_eq!(&read_unmarked(&command, &unmarked), &entries);
+            // The mark changes no row of a table, so `cut` and `sort` see the same pairs.
+            prop_assert!(format == Format::Jsonl || piped.lines().skip(1).eq(unmarked.lines().skip(1)));
         }
     }
 
@@ -331,6 +368,15 @@ proptest! {
         let expected: Vec<_> = rows.iter().map(|(key, value)| entry(key, value)).collect();
         prop_assert_eq!(read("a.csv", writer.into_inner().unwrap()), expected);
     }
+}
+
+#[test]
+fn a_long_table_is_marked_before_its_end_is_known() {
+    let mut out = Vec::new();
+    let mut stream = Stream::new(&mut out, Spelling { format: Format::Csv, has_expiry: false }, 4);
+    stream.append(&[entry("a", "1")]).unwrap();
+    stream.append(&[entry("b", "2")]).unwrap();
+    assert_eq!(out, b"key,\"value\"\na,1\nb,2\n");
 }
 
 const DATASET: Dataset = Dataset { cluster_id: 1, keyspace_id: None, is_raw: true };
@@ -380,13 +426,14 @@ fn a_discarded_part_leaves_nothing_to_resume() {
 }
 
 #[test]
-fn an_export_refuses_a_range_that_can_hold_no_key() {
-    let cases = [("z", "a", "less than"), ("a", r"\x61", "less than"), ("", "", "omit it"), ("a", "", "omit it")];
+fn an_export_refuses_a_reversed_range() {
+    let cases = [("z", "a", "less than"), ("a", r"\x60", "less than"), ("", "", "omit it"), ("a", "", "omit it")];
     for (from, to, remedy) in cases {
         let message = key_range(from, Some(to)).unwrap_err().to_string();
         assert!(message.contains(remedy), "{message}");
     }
     assert_eq!(key_range("a", Some(r"a\x00")).unwrap(), (b"a".to_vec(), Some(b"a\0".to_vec())));
+    assert_eq!(key_range("a", Some("a")).unwrap(), (b"a".to_vec(), Some(b"a".to_vec())));
     assert_eq!(key_range("", None).unwrap(), (vec![], None));
 }
 

@@ -1,0 +1,195 @@
+//! Reads the output of `etcdctl get -w json`: any number of responses, or of the objects in their `kvs`.
+//!
+//! A response is one line of any length, so it is streamed into a temporary file of JSON lines with one pair each.
+//! Invariant: memory depends on the largest pair, not on the response.
+
+use std::fmt;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value, json};
+
+use super::options::{Nulls, ReadOptions};
+use super::source::Source;
+use super::{at, excerpt, pair_count};
+use crate::error::{Error, Result};
+
+const RESPONSE_FIELDS: [&str; 4] = ["header", "kvs", "more", "count"];
+/// Enough for the longest key and the revisions after it.
+const HEAD_BYTES: u64 = 128 << 10;
+
+pub fn decode(text: &str) -> Option<Bytes> {
+    BASE64_STANDARD.decode(text).ok().map(Bytes::from)
+}
+
+/// Whether the first object is a response, or a pair with etcd's revisions that is still in base64.
+pub fn detect(source: &Source, options: &ReadOptions) -> bool {
+    let is_renamed = |flag: &Option<String>, name: &str| flag.as_ref().is_some_and(|other| other != name);
+    if is_renamed(&options.key_column, "key") || is_renamed(&options.value_column, "value") {
+        return false;
+    }
+    let Ok(text) = below_comments(source, options) else { return false };
+    let mut fields = Map::new();
+    // The head may end within the object. The fields before the error are enough.
+    _ = serde_json::Deserializer::from_reader(text.take(HEAD_BYTES)).deserialize_map(Head(&mut fields));
+    let has = |name: &str| fields.contains_key(name);
+    let is_base64 = |name: &str| match fields.get(name) {
+        None | Some(Value::Null) => true,
+        Some(value) => value.as_str().and_then(decode).is_some(),
+    };
+    if has("key") {
+        return has("create_revision") && has("mod_revision") && is_base64("key") && is_base64("value");
+    }
+    (has("header") || has("kvs")) && fields.keys().all(|name| RESPONSE_FIELDS.contains(&name.as_str()))
+}
+
+/// The pairs of `source` as JSON lines, still in base64.
+pub fn flatten(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> Result<Source> {
+    let refused = |reason: &str| Error::Usage(format!("{}: {reason}", source.name.display()));
+    let (mut text, mut found) = (below_comments(source, options)?, Found::default());
+    let mut outcome = Ok(());
+    let pairs = source.derive(|file| {
+        let mut copier = Copier { out: BufWriter::new(file), failure: None, found: &mut found };
+        outcome = copier.copy_all(&mut text);
+        copier.failure.map_or_else(|| copier.out.flush(), Err)
+    })?;
+    outcome.map_err(|error| {
+        let remedy = "expected the whole output of `etcdctl get -w json`; --format names another format";
+        refused(&format!("{error}, after {}; {remedy}", pair_count(found.pairs)))
+    })?;
+    source.check_unchanged()?;
+    if found.pairs > 0 && !found.has_values && options.nulls != Some(Nulls::Empty) {
+        return Err(refused("no key has a value; run etcdctl without --keys-only, or pass --nulls empty"));
+    }
+    if options.format.is_none() {
+        notes.push("is read as etcdctl's JSON, with keys and values in base64; --format overrides that".to_owned());
+    }
+    if found.has_more {
+        notes.push("is incomplete: etcd has more keys in the range; run etcdctl without --limit for all".to_owned());
+    }
+    if found.leases > 0 && !options.ignore_expiry {
+        notes.push(format!("has {} with a lease, which will not expire after the import", pair_count(found.leases)));
+    }
+    Ok(pairs)
+}
+
+/// Skips the comments that JSON lines may start with.
+fn below_comments<'a>(source: &'a Source, options: &ReadOptions) -> Result<impl BufRead + use<'a>> {
+    let mut text = BufReader::new(source.text(options.skip_lines)?);
+    while let Ok([b'#', ..] | [b'/', b'/', ..]) = text.fill_buf().map(<[u8]>::trim_ascii_start) {
+        text.skip_until(b'\n').map_err(at(&source.name))?;
+    }
+    Ok(text)
+}
+
+/// Collects an object's fields. One whose value cannot be read is null.
+struct Head<'a>(&'a mut Map<String, Value>);
+
+impl<'de> Visitor<'de> for Head<'_> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(name) = map.next_key::<String>()? {
+            let value = self.0.entry(name).or_insert(Value::Null);
+            *value = map.next_value()?;
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct Found {
+    pairs: u64,
+    leases: u64,
+    has_values: bool,
+    /// Whether a limit cut the last response short. Earlier ones are pages.
+    has_more: bool,
+}
+
+/// Writes a line for each pair in a response, an array or a single object.
+struct Copier<'a, W> {
+    out: W,
+    /// A failure to write, which is no fault of the input.
+    failure: Option<io::Error>,
+    found: &'a mut Found,
+}
+
+impl<W: Write> Copier<'_, W> {
+    fn copy_all(&mut self, text: impl BufRead) -> serde_json::Result<()> {
+        let mut parser = serde_json::Deserializer::from_reader(text);
+        // `end` consumes only white space, and reports a syntax error if another value follows.
+        loop {
+            match parser.end() {
+                Err(error) if error.is_syntax() => parser.deserialize_any(&mut *self)?,
+                ended => return ended,
+            }
+        }
+    }
+}
+
+impl<'de, W: Write> DeserializeSeed<'de> for &mut Copier<'_, W> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("an object or an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(&mut *self)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        // etcd's HTTP gateway writes numbers as strings.
+        let is_set = |number: Value| !number.is_null() && number != 0 && number != "0";
+        let (mut key, mut value, mut pair_field) = (None::<String>, None::<String>, None);
+        let (mut has_more, mut has_count, pairs_before) = (false, false, self.found.pairs);
+        while let Some(name) = map.next_key::<String>()? {
+            match name.as_str() {
+                "kvs" => map.next_value_seed(&mut *self)?,
+                "more" => has_more = map.next_value()?,
+                "count" => has_count = is_set(map.next_value()?),
+                "key" => key = map.next_value()?,
+                "value" => value = map.next_value()?,
+                "lease" => self.found.leases += u64::from(is_set(map.next_value()?)),
+                _ => _ = map.next_value::<IgnoredAny>()?,
+            }
+            if !RESPONSE_FIELDS.contains(&name.as_str()) {
+                pair_field = Some(name);
+            }
+        }
+        match (key, pair_field) {
+            (Some(key), _) => {
+                self.found.pairs += 1;
+                self.found.has_values |= value.is_some();
+                // etcd omits an empty value.
+                writeln!(self.out, "{}", json!({"key": key, "value": value.unwrap_or_default()})).map_err(|error| {
+                    self.failure = Some(error);
+                    A::Error::custom("cannot write")
+                })
+            }
+            (None, Some(name)) => Err(A::Error::custom(format!("an object has {} but no key", excerpt(&name)))),
+            (None, None) if has_count && self.found.pairs == pairs_before => {
+                Err(A::Error::custom("the response only counts its keys (--count-only)"))
+            }
+            (None, None) => {
+                self.found.has_more = has_more;
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The text format of PostgreSQL's `COPY` and `\copy`: tabs, no quoting, backslash escapes, and `\N` for NULL.
+//!
+//! Such a file is also valid as plain tab-separated text. Invariant: without a flag, its escapes are neither decoded
+//! nor kept without a note.
+
+use bytes::Bytes;
+
+use super::backslashes::{has_drive, is_json};
+use super::excerpt;
+use super::options::ReadOptions;
+use super::rows::{Decoding, Syntax};
+use super::source::{Lines, Source};
+use crate::error::Result;
+
+pub const NULL: &str = r"\N";
+pub const REMEDY: &str = r"pass --format postgres if PostgreSQL's \copy wrote the file";
+const END: &str = r"\.";
+
+/// A line, and an excerpt of a field on it.
+type Example = Option<(u64, String)>;
+
+/// What speaks for and against PostgreSQL in a file that it could have written.
+#[derive(Default)]
+pub struct Survey {
+    /// A NULL, a `bytea` or the end marker.
+    marker: Example,
+    /// An escape that no export has, such as `\n`.
+    escape: Example,
+    /// A Windows path, a field in CSV quotes, or JSON that decoding would break.
+    plain: Example,
+    /// Whether a backslash is doubled other than at the start of a field, where `\\server` has two anyway.
+    has_doubled: bool,
+}
+
+impl Survey {
+    /// `None` if the file is not in this format, or cannot be read, which the next pass reports.
+    pub fn of(source: &Source, options: &ReadOptions) -> Option<Self> {
+        if options.backslashes.is_some() || options.quotes || options.delimiter.is_some_and(|other| other != '\t') {
+            return None;
+        }
+        let (mut survey, mut lines, mut has_rows) = (Self::default(), source.lines(options.skip_lines), false);
+        while let Some((line, text)) = lines.read().ok()? {
+            if is_end(text) {
+                survey.marker.get_or_insert((line, excerpt(END)));
+                break;
+            }
+            let (text, has_tab) = (text.trim_end_matches(['\r', '\n']), text.contains('\t'));
+            if text.trim().is_empty() || (text.starts_with('#') && (!has_tab || options.comments)) {
+                continue;
+            }
+            if !has_tab {
+                return None;
+            }
+            has_rows = true;
+            for field in text.split('\t').filter(|field| field.contains(['\\', '"'])) {
+                survey.add(line, field)?;
+            }
+        }
+        has_rows.then_some(survey)
+    }
+
+    fn add(&mut self, line: u64, field: &str) -> Option<()> {
+        let example = || (line, excerpt(field));
+        if field == NULL || bytea(field).is_some() {
+            self.marker.get_or_insert_with(example);
+            return Some(());
+        }
+        for rest in field.split(r"\\").flat_map(|part| part.split('\\').skip(1)) {
+            match rest.bytes().next()? {
+                b'b' | b'f' | b'n' | b'r' | b't' | b'v' | b'0'..=b'7' => _ = self.escape.get_or_insert_with(example),
+                b'x' => {}
+                _ => return None,
+            }
+        }
+        self.has_doubled |= field.trim_start_matches('\\').contains(r"\\");
+        let quoted = field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        if quoted.is_some_and(|text| text.contains("\"\"") || text.contains('\\'))
+            || has_drive(field, r"\")
+            || (field.contains('\\') && is_json(field.as_bytes()) && !is_json(&unescape(field)?))
+        {
+            self.plain.get_or_insert_with(example);
+        }
+        Some(())
+    }
+
+    /// Whether to read the file as PostgreSQL's. Fails if the evidence contradicts itself.
+    pub fn decide(&self, source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> Result<bool> {
+        let literal = "--backslashes literal";
+        if let (Some((line, marker)), Some((other, plain))) = (&self.marker, &self.plain) {
+            let reason = format!("{marker} seems to be escaped, but {plain} on line {other} does not");
+            return Err(source.error(*line, format!("{reason}; {REMEDY}, or else {literal}")));
+        }
+        let is_escaped = self.has_doubled && self.plain.is_none() && options.format.is_none();
+        if let Some((line, text)) = self.marker.as_ref().or(self.escape.as_ref().filter(|_| is_escaped)) {
+            notes.push(format!(
+                "line {line}: reading PostgreSQL's text format because of {text}; {literal} reads plain text"
+            ));
+            return Ok(true);
+        }
+        if let Some((line, text)) = &self.escape {
+            notes.push(format!("line {line}: keeping the backslashes in {text} and elsewhere as text; {REMEDY}"));
+        }
+        Ok(false)
+    }
+}
+
+/// Whether a line is the marker that ends the data.
+pub fn is_end(line: &str) -> bool {
+    line.trim_end_matches(['\r', '\n']) == END
+}
+
+/// PostgreSQL ignores what follows the end marker, but that could be pairs.
+pub fn check_rest_is_blank(lines: &mut Lines) -> Result<()> {
+    let source = lines.source;
+    while let Some((line, text)) = lines.read()? {
+        if !text.trim().is_empty() {
+            return Err(source.error(line, format!("text follows the end marker `{END}`; remove one or the other")));
+        }
+    }
+    Ok(())
+}
+
+/// The file has no types, so a column counts as `bytea` if all its fields are spelled like one.
+pub fn decoding(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Result<Decoding> {
+    let (mut rows, mut is_bytea, mut first) = (syntax.rows(source), [!syntax.options.no_bytea; 2], [None; 2]);
+    while is_bytea.contains(&true) {
+        let Some(row) = rows.read()? else { break };
+        for (column, text) in row.texts().enumerate() {
+            is_bytea[column] &= bytea(text).is_some();
+            first[column].get_or_insert(row.line);
+        }
+    }
+    for (column, name) in ["keys", "values"].into_iter().enumerate() {
+        if let Some(line) = first[column].filter(|_| is_bytea[column]) {
+            notes.push(format!("line {line}: decoding the {name} as bytea; --no-bytea keeps their hex digits"));
+        }
+    }
+    Ok(Decoding::Postgres { is_bytea })
+}
+
+/// The bytes of a field such as `\\x00ff`.
+pub fn bytea(field: &str) -> Option<Bytes> {
+    let pairs = field.strip_prefix(r"\\x")?.as_bytes().chunks(2);
+    pairs.map(|pair| Some(number(pair, 16, 2)).filter(|(_, length)| *length == 2).map(|(byte, _)| byte)).collect()
+}
+
+/// Decodes a field as `COPY FROM` does. `None` if it ends within an escape.
+pub fn unescape(field: &str) -> Option<Bytes> {
+    let (mut bytes, mut rest) = (Vec::with_capacity(field.len()), field.as_bytes());
+    while let Some(start) = rest.iter().position(|byte| *byte == b'\\') {
+        bytes.extend_from_slice(&rest[..start]);
+        rest = &rest[start + 1..];
+        let (byte, length) = match *rest.first()? {
+            b'b' => (0x08, 1),
+            b'f' => (0x0c, 1),
+            b'n' => (b'\n', 1),
+            b'r' => (b'\r', 1),
+            b't' => (b'\t', 1),
+            b'v' => (0x0b, 1),
+            b'0'..=b'7' => number(rest, 8, 3),
+            b'x' if rest.get(1).is_some_and(u8::is_ascii_hexdigit) => {
+                rest = &rest[1..];
+                number(rest, 16, 2)
+            }
+            other => (other, 1),
+        };
+        bytes.push(byte);
+        rest = &rest[length..];
+    }
+    bytes.extend_from_slice(rest);
+    Some(bytes.into())
+}
+
+/// The low byte of the number that starts `text`, and how many digits it has.
+fn number(text: &[u8], radix: u32, max_digits: usize) -> (u8, usize) {
+    let digits = text.iter().take(max_digits).map_while(|digit| char::from(*digit).to_digit(radix));
+    let (value, length) = digits.fold((0, 0), |(value, length), digit| (value * radix + digit, length + 1));
+    (value as u8, length)
+}

@@ -1,0 +1,107 @@
+//! The output of PostgreSQL's `\copy` and of `etcdctl get -w json`. Those programs wrote the fixtures.
+
+use serde_json::Value;
+
+use super::*;
+
+const POSTGRES: &str = include_str!("../../../tests/files/postgres.txt");
+const ETCD: &str = include_str!("../../../tests/files/etcdctl.json");
+
+#[test]
+fn postgres_text_is_decoded_with_or_without_header_and_end_marker() {
+    let expected = [
+        entry("a", "two\nlines\r\t\x08\x0c\x0b\x01"),
+        entry("b", r"C:\Users"),
+        entry("c", ""),
+        entry("d", "\"quoted\" x"),
+        entry("# e", ""),
+        entry("f", r#"{"a":"x\ny","b":1}"#),
+        entry("g", r"\N"),
+        entry(r"\.", "Zoë"),
+        entry(" ", " "),
+    ];
+    for content in [POSTGRES.to_owned(), format!("key\tvalue\n{POSTGRES}\\.\n\n"), POSTGRES.replace('\n', "\r\n")] {
+        assert_eq!(read_with_note("a.csv --nulls empty", &content, "PostgreSQL"), expected);
+        assert_eq!(read("- --format postgres --nulls empty", &content), expected);
+    }
+    assert_refused("-", POSTGRES, 3, &["--nulls skip"]);
+    assert_eq!(read("- --nulls skip", POSTGRES).len(), expected.len() - 1);
+    assert_eq!(read("-", "a\t1\\n2\nb\tC:\\\\new\n"), [entry("a", "1\n2"), entry("b", r"C:\new")]);
+    assert_eq!(read("-", "key\tvalue\texpires_at\na\t1\t\\N\n"), [entry("a", "1")]);
+}
+
+#[test]
+fn postgres_text_follows_the_grammar_of_copy() {
+    let command = "- --format postgres --delimiter |";
+    assert_eq!(read(command, r"a\|\\|\1011\7\377\x414\xa\xg\q\ë"), [entry(r"a|\", b"A1\x07\xffA4\nxgq\xc3\xab")]);
+    assert_eq!(read(command, "a|\nkey|value\n"), [entry("a", ""), entry("key", "value")]);
+    assert_refused(command, "a|1\\\nb|2\n", 1, &["a backslash ends the line"]);
+    assert_refused(command, "a|1\n\\.\nb|2\n", 3, &["follows the end marker"]);
+    assert_refused(command, "\\N|1\n", 1, &["the key is null"]);
+}
+
+#[test]
+fn a_column_is_bytea_only_if_all_its_fields_are() {
+    let content = "a\t\\\\x00ff\nb\t\\\\x\nc\t\\N\n";
+    let expected = [entry("a", b"\0\xff"), entry("b", ""), entry("c", "null")];
+    assert_eq!(read_with_note("- --nulls text", content, "--no-bytea"), expected);
+    assert_eq!(read("- --nulls skip --no-bytea", content)[0], entry("a", r"\x00ff"));
+    assert_eq!(read("-", "\\\\x61\t\\\\x00\n\\\\x62\t\\\\x0\n"), [entry("a", r"\x00"), entry("b", r"\x0")]);
+}
+
+#[test]
+fn text_that_only_may_be_postgres_is_not_decoded_and_names_the_flag() {
+    for value in [r"two\nlines", r"C:\temp\new", r"\\nas\backup", r#"{"a":"1\n2\\3"}"#] {
+        assert_eq!(read_with_note("a.tsv", &format!("a\t{value}\n"), "--format postgres"), [entry("a", value)]);
+    }
+    for content in ["a\tC:\\\\Users\n", "a\t\"quoted\" x\n", "a\t\\N\nb\tC:\\temp\n"] {
+        assert_refused("a.tsv", content, 1, &["--format postgres"]);
+    }
+    assert_eq!(read("- --backslashes literal", "a\t\\N\n"), [entry("a", r"\N")]);
+}
+
+#[test]
+fn etcdctl_json_is_decoded_however_jq_has_shaped_it() {
+    let expected = [entry("a", r"C:\Users"), entry("b", ""), entry("c", b"\0\xff\n"), entry("d", "x")];
+    let response: Value = serde_json::from_str(ETCD).unwrap();
+    let each = |spell: fn(&Value) -> String| response["kvs"].as_array().unwrap().iter().map(spell).collect::<String>();
+    let (compact, pretty) = (each(|pair| format!("{pair}\n")), each(|pair| format!("{pair:#}\n")));
+    for content in [ETCD.to_owned(), format!("{response:#}"), format!("// saved\n{compact}"), compact, pretty] {
+        assert_eq!(read_with_note("-", &content, "1 pair with a lease"), expected);
+        assert_eq!(read("a.jsonl", Vec::from_iter(content.encode_utf16().flat_map(u16::to_le_bytes))), expected);
+    }
+    assert_eq!(read("- --format etcd", response["kvs"].to_string()), expected);
+    assert_eq!(read("-", r#"{"header":{"revision":5}}"#), []);
+    let large = ETCD.replace("QzpcVXNlcnM=", &"YWFh".repeat(50_000));
+    assert_eq!(read("-", large)[0], entry("a", "aaa".repeat(50_000)));
+}
+
+#[test]
+fn an_incomplete_etcd_dump_is_reported() {
+    let page = ETCD.replace("\"count\"", "\"more\":true,\"count\"");
+    assert_eq!(read_with_note("-", &page, "--limit").len(), 4);
+    let pages = plan("- --format etcd --ignore-expiry", page + ETCD).unwrap();
+    assert_eq!((pages.summary.pairs, pages.notes), (8, vec![]));
+
+    let (keys_only, damaged) = (r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#, ETCD.replace("AP8K", "AP8"));
+    let cases = [
+        (&ETCD[..ETCD.len() - 5], "the whole output"),
+        (keys_only, "--nulls empty"),
+        (r#"{"header":{},"count":4}"#, "--count-only"),
+        (r#"{"kvs":[{"value":"YQ=="}]}"#, "no key"),
+        (damaged.as_str(), "pair 3: `AP8`: expected base64"),
+    ];
+    for (content, cause) in cases {
+        let message = plan("-", content).err().unwrap().to_string();
+        assert!(message.contains(cause), "{message}");
+    }
+    assert_eq!(read("- --nulls empty", keys_only), [entry("a", "")]);
+}
+
+#[test]
+fn other_json_lines_are_not_taken_for_base64() {
+    let line = r#"{"key":"name","create_revision":2,"mod_revision":2,"value":"Anna"}"#;
+    assert_eq!(read("- --format jsonl", line), [entry("name", "Anna")]);
+    assert_eq!(read("-", line.replace("Anna", "Ada")), [entry("name", "Ada")]);
+    assert_eq!(read("-", r#"{"header":{},"key":"name","value":"Anna"}"#), [entry("name", "Anna")]);
+}
