@@ -81,7 +81,7 @@ build: setup-cluster ## compile the four programs into target/debug
 	@bash scripts/build.sh
 
 .PHONY: install
-install: ## build the release programs, and install them with man pages, completions and systemd units (PREFIX=/usr/local DESTDIR=dir)
+install: ## build the release programs, and install them with the manual, man pages, completions and systemd units (PREFIX=/usr/local DESTDIR=dir)
 	@bash scripts/install.sh install
 
 .PHONY: uninstall
@@ -212,7 +212,7 @@ test-playground: setup-rust ## build the playground into target/playground-page/
 	@bash scripts/playground.sh test
 
 .PHONY: test-clients
-test-clients: setup-cluster+etcd-client ## run the official Go and Python clients, and etcd's Go and Rust clients, against a cluster (CHECKS="locks scans")
+test-clients: setup-cluster+etcd-client+go+java+venv ## run the official Go and Python clients, etcd's Go and Rust clients, and the manual's examples, against a cluster (CHECKS="locks scans")
 	@bash scripts/test-clients.sh $(CHECKS)
 
 .PHONY: test-dist

@@ -25,6 +25,8 @@
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
 #   python      Python 3, for solutions in Python and the tests that run them
 #   go          Go 1.22 or later, for solutions in Go
+#   java        a JDK and Maven, for the Java client
+#   venv        Python 3 with virtual environments, for the Python client
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -133,6 +135,11 @@ missing_packages() {
         if ! has jq; then echo jq; fi
         ;;
       python) if ! has python3; then echo python3; fi ;;
+      venv) if ! python3 -c 'import ensurepip' 2>/dev/null; then echo python3-venv; fi ;;
+      java)
+        if ! has javac; then echo default-jdk-headless; fi
+        if ! has mvn; then echo maven; fi
+        ;;
       dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
       dist-test)
         if ! has lintian; then echo lintian; fi
@@ -159,7 +166,7 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }

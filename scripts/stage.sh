@@ -38,9 +38,28 @@ stage_program() {
   "$stage/bin/${1##*/}" --generate-manual "$stage/share"
 }
 
+# Stages the manual for users and operators. Students get the packages too, so the pages that explain the code and the
+# lab stay out. A link to what is not staged becomes its path in the source tree.
+stage_manual() (
+  local page target
+  cp -R --parents docs/{start,use,operate,reference} docs/pictures/{page,report}.png "$1"
+  rm "$1/docs/reference/raft-benchmark.md"
+  {
+    printf '# The tinykv-rs manual\n\nThe source tree also has pages on the lab, the internals and contributing.\n\n'
+    awk '/^## / { is_staged = $2 ~ /^(Start|Use|Operate|Reference)$/ } is_staged' docs/README.md
+  } >"$1/docs/README.md"
+  cd "$1"
+  grep -roP --include='*.md' '\]\(\K[^):#]+(?=[)#])' docs | sort -u | while IFS=: read -r page target; do
+    if [[ -e ${page%/*}/$target ]]; then continue; fi
+    sed -zEi "s|\[([^][]*)\]\(${target//./\\.}(#[^)]*)?\)|\1 (source tree: $(realpath -m --relative-to=. "${page%/*}/$target"))|g" "$page"
+  done
+)
+
 stage=$(target_folder)/stage
 rm -rf "$stage"
 mkdir -p "$stage"/{bin,lib/systemd/system,lib/sysusers.d,share/doc/tinykv,share/tinykv/config}
+# Before the release notes, which the Debian package renames.
+stage_manual "$stage/share/doc/tinykv"
 for program in "${PROGRAMS[@]}"; do stage_program "$programs/$program"; done
 if [[ -e $tester ]]; then
   stage_program "$tester"

@@ -55,14 +55,13 @@ prepare() {
   fi
 }
 
-clients=()
+clients=(tests/clients/examples.sh)
 mkdir -p "$BUILT"
 prepare pd go "$BUILT/client-pd"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"
 prepare rust protoc "$BUILT/rust/debug/client-etcd"
 prepare python python3.11 python_client
-if ((${#clients[@]} == 0)); then exit; fi
 
 first=$(free_ports)
 DATA=$(mktemp -d "$BUILT/cluster.XXXXXX")

@@ -39,6 +39,28 @@ check_tarball() {
   done
 }
 
+# Checks the manual under a prefix against the pages that its programs, alerts, units and settings cite.
+check_manual() {
+  local documents=$1/share/doc/tinykv cited links page target
+  cited=$(grep -rahoE 'docs/[a-z0-9/-]+\.md' "${PROGRAMS[@]/#/$1/bin/}" "$1"/{lib,share/tinykv} | sort -u) ||
+    die "nothing in $1 cites the manual"
+  for page in $cited; do
+    [[ -s $documents/$page ]] || die "$page is cited, but is not in $documents"
+    grep -qF "(${page#docs/})" "$documents/docs/README.md" || die "the index in $documents lacks $page"
+  done
+  links=$(cd "$documents" && grep -roP --include='*.md' '\]\(\K[^):#]+(?=[)#])' docs ./README.md)
+  while IFS=: read -r page target; do
+    [[ -e $documents/${page%/*}/$target ]] || die "$documents/$page links to $target, which is missing"
+  done <<<"$links"
+  if grep -r 'source tree: docs/pictures' "$documents/docs"; then die "scripts/stage.sh must stage these pictures"; fi
+  # Handouts leave two of their pages out only because they have no packages.
+  for page in docs/{lab,internals,contribute} $(grep -oP '^ +"\Kdocs/[^"]+' labs.toml); do
+    if [[ $page == docs/start/install.md || $page == docs/operate/containers.md ]]; then continue; fi
+    [[ ! -e $documents/$page ]] || die "$documents/$page may reveal solutions of the lab"
+  done
+  [[ $("$1/bin/tinykv-ctl" --help) == *share/doc/tinykv/docs* ]] || die "--help does not say where the manual is"
+}
+
 # Runs the tester of each package outside the tree, without Rust on the PATH.
 check_tester() {
   local prefix report
@@ -92,6 +114,7 @@ check_make_install() {
   touch "$prefix/bin/other"
   make --silent uninstall PREFIX="$prefix"
   [[ $(find "$prefix" -type f) == "$prefix/bin/other" ]] || die "make uninstall must remove exactly what make install wrote"
+  [[ ! -e $prefix/share/doc/tinykv ]] || die "make uninstall left the directories of the manual"
 }
 
 check_reproducibility() {
@@ -110,6 +133,9 @@ say "the tarball"
 check_tarball
 say "the Debian package"
 check_debian_package
+say "the manual"
+check_manual "$scratch/tarball"
+check_manual "$scratch/deb/usr"
 if [[ -z ${TINYKV_PROGRAMS:-} || -e $TINYKV_PROGRAMS/tinykv-tester ]]; then
   say "the lab's tester"
   check_tester

@@ -9,6 +9,7 @@ mod keys;
 mod keyspaces;
 mod regions;
 mod schedulers;
+mod screen;
 mod stores;
 
 use std::io::{self, IsTerminal, Write};
@@ -28,7 +29,7 @@ use server::ctl::{self, Ctl, HealthReport, Output};
 ///
 /// Keys and values are plain text. Write an unprintable byte as \xNN.
 #[derive(Parser, Debug)]
-#[command(name = "tinykv-ctl", version, after_help = program::ENVIRONMENT_HELP)]
+#[command(name = "tinykv-ctl", version, after_help = [program::ENVIRONMENT_HELP, program::MANUAL_HELP].join("\n\n"))]
 struct Flags {
     /// Scheduler addresses, separated by commas. The default is $TINYKV_SCHEDULER, or else 127.0.0.1:2379.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
@@ -56,6 +57,8 @@ struct Flags {
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
     /// Shows the stores, the regions, problems, certificates that expire soon, and versions that differ.
+    ///
+    /// A terminal gets the regions that fit its screen, those with problems first; `region list` shows all.
     ///
     /// Exits with 1 if a problem is critical, such as a region without a quorum.
     Status,
@@ -187,13 +190,17 @@ async fn run(flags: Flags) -> ExitCode {
         timeout: flags.timeout.map(Duration::from_secs),
         connected: None,
         has_failed: false,
+        status_health: None,
     };
     loop {
         let found = execute(&mut cluster, flags.command.clone(), flags.json).await;
         let verdict = if std::mem::take(&mut cluster.has_failed) { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         let (text, code) = match &found {
             Ok(Some(output)) if flags.json => (output.to_json(), verdict),
-            Ok(Some(output)) if io::stdout().is_terminal() => (output.to_terminal_text(), verdict),
+            Ok(Some(output)) if io::stdout().is_terminal() => match &cluster.status_health {
+                Some(health) => (output.to_status_screen(health, screen::fits), verdict),
+                None => (output.to_terminal_text(), verdict),
+            },
             Ok(Some(output)) => (output.to_text(), verdict),
             Ok(None) => (if flags.json { "null\n" } else { "" }.to_owned(), ExitCode::FAILURE),
             Err(_) => (String::new(), ExitCode::FAILURE),
@@ -226,6 +233,8 @@ struct Cluster {
     connected: Option<Ctl>,
     /// Set by a command whose output describes a failure, for the exit code.
     has_failed: bool,
+    /// Set by `status`, to choose the regions that a terminal shows.
+    status_health: Option<HealthReport>,
 }
 
 impl Cluster {
@@ -261,6 +270,7 @@ async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl:
         Command::Status => {
             let (status, health) = cluster.connect().await?.status_with_health().await?;
             cluster.has_failed = health.is_critical();
+            cluster.status_health = Some(health);
             Ok(Some(status))
         }
         Command::Health => {
@@ -311,6 +321,16 @@ mod tests {
     #[test]
     fn the_command_line_is_sound() {
         Flags::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_that_a_hint_suggests_parses() {
+        let mut lines = program::habits::suggestions(&Flags::command());
+        lines.retain(|line| line.starts_with("tinykv-ctl "));
+        assert!(!lines.is_empty());
+        for line in lines {
+            Flags::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
     }
 
     #[test]

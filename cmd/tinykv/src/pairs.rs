@@ -14,7 +14,7 @@ use crate::output::print;
 use crate::range_deletion::{RangeDeletion, SELECTORS};
 use crate::range_keys::{self, Bounds};
 use crate::text::{bytes_of, range, readable, value_of};
-use crate::value_file;
+use crate::{value_file, wildcard};
 
 #[derive(Args, Debug)]
 pub struct Keys {
@@ -255,6 +255,36 @@ impl Operation {
         }
     }
 
+    /// Explains on standard error an outcome that would surprise a user of redis-cli.
+    pub fn hint_at_wildcards(&self, outcome: &Outcome) {
+        const SCAN: &str = "scan --prefix PREFIX";
+        match self {
+            Self::Delete(Keys { keys }) => wildcard::warn(keys, "delete --prefix PREFIX"),
+            Self::Get(get) if outcome.is_empty() => wildcard::warn(&get.keys.keys, SCAN),
+            Self::Scan(Scan { from: Some(from), to: None, .. }) => wildcard::warn([from], SCAN),
+            Self::Scan(scan) if outcome.is_empty() => wildcard::warn(&scan.prefix, SCAN),
+            _ => {}
+        }
+    }
+
+    /// Says on standard error if a read found nothing because etcdctl wrote the key.
+    pub async fn hint_at_etcd(&self, outcome: &Outcome, client: &Client) {
+        if outcome.is_empty() && client.keyspace_id().is_none() && self.matches_etcd_key(client).await {
+            eprintln!("hint: the data of the etcd API, which is separate, has a match; read it with etcdctl");
+        }
+    }
+
+    /// Whether the etcd API has the first key or the prefix of a read. A failure counts as no.
+    async fn matches_etcd_key(&self, client: &Client) -> bool {
+        let (key, end) = match self {
+            Self::Get(get) => (get.keys.keys.first(), Some(Bytes::new())),
+            Self::Scan(Scan { prefix: Some(prefix), .. }) => (Some(prefix), end_of_prefix(prefix)),
+            _ => return false,
+        };
+        let Some((key, end)) = key.zip(end) else { return false };
+        client.scheduler().etcd_values(key.clone(), end).await.is_ok_and(|values| !values.is_empty())
+    }
+
     fn wants_json(&self) -> bool {
         matches!(self, Self::Get(Get { json: true, .. }) | Self::Scan(Scan { json: true, .. }))
     }
@@ -288,6 +318,8 @@ impl<A: Args> WithApi<A> {
             let (kind, remedy) = (api.other().name(), if self.raw { "omit" } else { "pass" });
             eprintln!("hint: the {kind} data, which is separate, has a match; {remedy} --raw to read it");
         }
+        operation.hint_at_wildcards(&outcome);
+        operation.hint_at_etcd(&outcome, client).await;
         match &outcome {
             Outcome::Values(values) if values.len() == 1 => match &values[0] {
                 (key, None) => return Err(Error::Usage(format!("the key {} does not exist", readable(key)))),

@@ -18,6 +18,7 @@ use crate::error::{Error, Result};
 use crate::pairs::{Api, end_of_prefix};
 use crate::range_keys::{self, Bounds};
 use crate::text::{bytes_of, range, readable};
+use crate::wildcard;
 
 const BATCH_KEYS: usize = 1024;
 const BATCH_BYTES: usize = 128 << 10;
@@ -56,6 +57,7 @@ impl RangeDeletion {
     /// Deletes the range, and returns the output. `keyspace` is the name of the client's keyspace.
     pub async fn run(&self, client: &Client, api: Api, keyspace: Option<&str>) -> Result<String> {
         let range = self.range()?;
+        wildcard::warn(&self.prefix, "delete --prefix PREFIX");
         let mut deleted = 0;
         if self.yes || self.confirm(client, api, keyspace, range.clone()).await? {
             let result = tokio::select! {

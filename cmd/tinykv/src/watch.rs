@@ -16,6 +16,7 @@ use crate::pairs::end_of_prefix;
 use crate::resume::check_feed;
 use crate::text::{bytes_of, range, readable};
 use crate::time::{Moment, written};
+use crate::wildcard;
 
 /// A named feed prints a resolved timestamp at least this often.
 const CHECKPOINT_MS: u64 = 10_000;
@@ -78,6 +79,7 @@ impl Watch {
         if let (Some(name), Moment::Timestamp(_)) = (&self.name, self.from) {
             check_feed(client, name).await?;
         }
+        wildcard::warn([&self.prefix], "watch PREFIX");
         let keyspace_id = client.keyspace_id();
         let now = client.transactions().snapshot().await?.ts();
         let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), end_of_prefix(&self.prefix)));

@@ -17,3 +17,35 @@ fn it_says_what_is_wrong() {
     let (code, said) = tinykv(&["improt", "file.csv"]);
     assert!(code == Some(2) && said.contains("import"), "{code:?} {said}");
 }
+
+#[test]
+fn habits_from_other_tools_name_the_equivalent() {
+    let run = |line: &str| tinykv(&Vec::from_iter(["--scheduler", "nowhere"].into_iter().chain(line.split(' '))));
+    for (line, equivalent) in [
+        ("get --prefix a", "tinykv scan --prefix PREFIX`"),
+        ("--keyspace=keys get a --prefix --keys-only", "--keys-only`"),
+        ("watch --prefix a", "tinykv watch PREFIX`"),
+        ("del a --prefix", "tinykv delete --prefix PREFIX`"),
+        ("--endpoints=a:1 get k", "--scheduler HOST:PORT"),
+        ("put k v --endpoints a:1", "--scheduler HOST:PORT"),
+        ("-p 1 get k", "--scheduler HOST:PORT"),
+        ("get k -w json", "--json"),
+        ("KEYS *", "--keys-only"),
+        ("ttl k", "expires_at"),
+        ("set k v EX 10", "--ttl 10m"),
+        ("SET k v", "`tinykv set`"),
+        ("member list", "tinykv-ctl scheduler member list"),
+        ("endpoint health", "tinykv-ctl health"),
+        ("snapshot save f", "tinykv backup DIRECTORY"),
+    ] {
+        let (code, said) = run(line);
+        let is_named = said.split_once("hint: ").is_some_and(|(_, hint)| hint.contains(equivalent));
+        assert!(code == Some(2) && is_named && !said.contains("tip:"), "{line}: {code:?} {said}");
+    }
+    let (code, said) = run("-h host -p 1 get k");
+    let after_help = said.strip_prefix(&run("-h").1).expect("the help");
+    assert!(code == Some(0) && after_help.contains("--scheduler"), "{code:?} {said}");
+    for line in ["-h get", "get -h", "import f --key 1", "up -p 1", "put keys", "put k --endpoints=a:1"] {
+        assert!(!run(line).1.contains("hint:"), "{line}");
+    }
+}

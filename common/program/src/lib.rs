@@ -5,20 +5,26 @@
 mod characters;
 mod clock;
 mod duration;
+pub mod habits;
 mod manual;
 mod sibling;
 mod size;
 mod target;
 
-use std::{env, sync::OnceLock};
+use std::io::{self, Write};
+use std::{env, process, sync::OnceLock};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 
 pub use characters::is_invisible;
 pub use clock::lease_clock;
 pub use duration::{parse_duration, parse_seconds};
 pub use size::{Kilo, parse_size};
 pub use target::{ENVIRONMENT_HELP, Target};
+
+/// The paragraph of a tool's help that says where the manual is.
+pub const MANUAL_HELP: &str = "Alerts and errors cite the manual as docs/PAGE. It is installed in \
+    share/doc/tinykv/docs beside this program's bin directory, such as /usr/share/doc/tinykv/docs.";
 
 static VERSION: OnceLock<String> = OnceLock::new();
 
@@ -53,15 +59,27 @@ pub fn parse<P: clap::Parser>(commit: Option<&str>) -> P {
     if env::args_os().nth(1).is_some_and(|first| manual::is_flag(&first)) {
         manual::run(command);
     }
-    let mut matches = command.try_get_matches_from_mut(env::args_os()).unwrap_or_else(|error| {
-        if error.kind() == ErrorKind::InvalidSubcommand
-            && let Some(message) = sibling::redirect(P::command(), env::args_os())
-        {
-            clap::Error::raw(ErrorKind::InvalidSubcommand, message + "\n").exit();
-        }
-        error.exit()
-    });
+    let mut matches =
+        command.try_get_matches_from_mut(env::args_os()).unwrap_or_else(|error| exit_with(P::command(), error));
     P::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+/// Prints an error or the help, with a pointer to what the user may have meant.
+fn exit_with(command: clap::Command, mut error: clap::Error) -> ! {
+    let words: Vec<String> = env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let hint = habits::hint(&command, &words, &error).filter(|_| sibling::is_tool(command.get_name()));
+    if error.kind() == ErrorKind::InvalidSubcommand
+        && let Some(message) = sibling::redirect(command, env::args_os())
+    {
+        error = clap::Error::raw(ErrorKind::InvalidSubcommand, message + "\n");
+    }
+    let Some(hint) = hint else { error.exit() };
+    // clap's own tips, such as `-- --prefix`, would contradict the hint.
+    for tip in [ContextKind::Suggested, ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand] {
+        error.remove(tip);
+    }
+    let _closed_pipe = error.print().and_then(|()| writeln!(io::stderr(), "\nhint: {hint}"));
+    process::exit(error.exit_code())
 }
 
 #[cfg(test)]

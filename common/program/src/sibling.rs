@@ -47,6 +47,15 @@ const TOOLS: [(&str, &str, &[&str]); 2] = [
     ),
 ];
 
+pub(crate) fn is_tool(program: &str) -> bool {
+    TOOLS.iter().any(|(name, ..)| *name == program)
+}
+
+/// The tool that has this command.
+pub(crate) fn tool_of(command: &str) -> Option<&'static str> {
+    TOOLS.iter().find(|(.., commands)| commands.contains(&command)).map(|(name, ..)| *name)
+}
+
 /// The error message for a command line whose first subcommand belongs to the other tool.
 pub(crate) fn redirect(command: Command, arguments: impl IntoIterator<Item = OsString>) -> Option<String> {
     let own = TOOLS.iter().position(|(name, ..)| *name == command.get_name())?;

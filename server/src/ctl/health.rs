@@ -4,6 +4,7 @@
 //! that it is of an earlier release. Invariant: a cluster whose health is unknown is not reported as healthy.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Endpoints;
@@ -101,6 +102,17 @@ impl HealthReport {
         let message = joined(|it| format!("{} {}", it.cause, it.remedy).trim_end().into());
         let facts = vec![("message", message.into()), ("list", Cell::new("", json!(self.to_list())))];
         Output::Words(if self.0.is_empty() { "healthy: no problems".to_owned() } else { text }, facts)
+    }
+
+    /// By region id, the position in this report and the kind of the region's worst problem.
+    pub(super) fn region_problems(&self) -> BTreeMap<u64, (usize, &str)> {
+        let mut worst = BTreeMap::new();
+        for (rank, problem) in self.0.iter().enumerate() {
+            for &id in &problem.region_ids {
+                worst.entry(id).or_insert((rank, problem.kind.as_str()));
+            }
+        }
+        worst
     }
 
     /// Whether `status` shows the report. It leaves out whatever a certificate may not read.

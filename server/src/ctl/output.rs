@@ -1,5 +1,6 @@
 //! What a command has found, in the one form that all commands share: people get text, programs JSON.
 
+mod screen;
 mod terminal;
 
 use comfy_table::{CellAlignment, Table, presets};

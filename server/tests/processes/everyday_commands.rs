@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use test_cluster::ctl::{ctl, run, run_json};
-use test_cluster::process::command;
+use test_cluster::process::{command, program};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, ports};
 
@@ -137,6 +137,57 @@ async fn values_come_from_files_and_reads_have_formats_for_scripts() {
     assert_eq!(run(&cluster, &["raw", "get", "name"]), "Zo\\xc3\\xab\n", "a pipe gets what it always got");
     let ttl = cluster.raw_client().await.get_key_ttl_secs("name".to_owned()).await.unwrap();
     assert!(ttl.is_some_and(|seconds| (300..=601).contains(&seconds)), "{ttl:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn habits_from_other_tools_get_hints_and_keep_their_results() {
+    let cluster = one_store(1).await;
+    let tool = |line: &str| tinykv(cluster.scheduler_addr(), &words(line), "");
+    let shell = |line: &str| tinykv(cluster.scheduler_addr(), &["shell"], line);
+    shell("SET user/1 a\nset user/* b").output();
+    cluster.scheduler_client().await.etcd_put("/app/a".into(), "on".into()).await.unwrap();
+    for (line, output, hint) in [
+        ("get user/*", "b\n", ""),
+        ("del user/*", "", "`delete --prefix PREFIX`"),
+        ("del --prefix user/* --yes", "0\n", "not a wildcard"),
+        ("scan --prefix user/*", "", "not a wildcard"),
+        ("scan --prefix user/", "user/1\ta\n", ""),
+        ("scan --prefix /app/", "", "etcdctl"),
+        ("scan --prefix /other/", "", ""),
+    ] {
+        for run in [tool(line), shell(line)] {
+            assert!(run.errors.contains(hint) && run.errors.is_empty() == hint.is_empty(), "{line}: {}", run.errors);
+            assert_eq!(run.output(), output, "{line}");
+        }
+    }
+    tool("get /app/a").assert_fails_with("etcdctl");
+    assert!(!tool("get /app/").errors.contains("hint"));
+    shell("get --prefix user/").assert_fails_with("`scan --prefix PREFIX`");
+    shell("EXPIRE k 10").assert_fails_with("`use raw` and `put KEY VALUE --ttl 10m`");
+    shell("status").assert_fails_with("`tinykv-ctl status` outside this shell");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_is_shortened_only_at_a_terminal() {
+    let cluster = one_store(1).await;
+    for number in 0..24 {
+        run(&cluster, &["region", "split", "--txn", &format!("{number:02}")]);
+    }
+    let regions = |text: &str| text.lines().filter(|line| line.contains("E(\"")).count();
+    wait_until("all regions in a pipe", TIMEOUT, || async {
+        let piped = run(&cluster, &["status"]);
+        if regions(&piped) == 25 { Ok(()) } else { Err(piped) }
+    })
+    .await;
+    let at_terminal = |line: &str| {
+        let mut script = Command::new("script");
+        script.args(["-qec", &format!("stty rows 20 cols 200 && \"$CTL\" {line}"), "/dev/null"]).env_clear();
+        script.env("CTL", program("tinykv-ctl")).env("TINYKV_SCHEDULER", cluster.scheduler_addr());
+        finish(&mut script).output()
+    };
+    let screen = at_terminal("status");
+    assert!(screen.lines().count() == 19 && screen.contains(" of 25 regions"), "{screen}");
+    assert_eq!(regions(&at_terminal("region list")), 25);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The commands of the shell, and its state between them: the kind of data, and the open transaction.
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use client::{Client, Mode, Transaction};
 
 use super::words::{Words, split};
@@ -80,15 +80,15 @@ impl Session {
         let Words { mut words, warnings } = split(text).map_err(Error::Usage)?;
         let Some(name) = words.first_mut() else { return Ok(Some(String::new())) };
         name.make_ascii_lowercase();
-        let line = match Line::try_parse_from(words) {
+        let line = match Line::try_parse_from(&words) {
             Ok(line) => line,
             Err(error) if error.use_stderr() => {
+                let remedy = program::habits::hint(&Line::command(), &words, &error)
+                    .unwrap_or_else(|| "`help` lists the commands, and text with spaces needs quotes".to_owned());
                 let error = error.to_string();
                 let cause = error.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
                 let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
-                return Err(Error::Usage(format!(
-                    "{cause}; `help` lists the commands, and text with spaces needs quotes"
-                )));
+                return Err(Error::Usage(format!("{cause}; {remedy}")));
             }
             Err(help) => return Ok(Some(help.to_string())),
         };
@@ -165,6 +165,31 @@ impl Session {
             let (kind, name) = if self.api == Api::Raw { ("transactional", "txn") } else { ("raw", "raw") };
             eprintln!("hint: the {kind} data, which is separate, has a match; run `use {name}` to read it");
         }
+        operation.hint_at_wildcards(&outcome);
+        if self.txn.is_none() {
+            operation.hint_at_etcd(&outcome, &self.client).await;
+        }
         Ok(operation.format_for_shell(&outcome))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::error::ErrorKind;
+    use program::habits::suggestions;
+
+    use super::*;
+    use crate::Flags;
+
+    #[test]
+    fn every_command_that_a_hint_suggests_parses() {
+        let lines = [suggestions(&Flags::command()), suggestions(&Line::command())].concat();
+        assert!(["tinykv scan --count", "scan --count"].iter().all(|line| lines.iter().any(|it| it == line)));
+        for line in lines.iter().filter(|line| !line.starts_with("tinykv-ctl ")) {
+            let parser = if line.starts_with("tinykv ") { Flags::command() } else { Line::command() };
+            if let Err(error) = parser.try_get_matches_from(line.split(' ')) {
+                assert_eq!(error.kind(), ErrorKind::DisplayVersion, "{line}: {error}");
+            }
+        }
     }
 }

@@ -1,0 +1,63 @@
+#!/usr/bin/env bash
+# Follows "A first transaction" in the manual as a reader would: for each language, in an empty directory, it runs the
+# install commands, saves the program and runs it. Only the scheduler's address is replaced.
+#
+#   SCHEDULER=HOST:PORT TINYKV_CTL=PROGRAM tests/clients/examples.sh [WORD ...]
+#
+# scripts/test-clients.sh runs it. Each check prints one line, and its log goes to standard error.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+# shellcheck source=scripts/lib.sh
+source scripts/lib.sh
+
+readonly PAGE=$PWD/docs/use/official-clients.md ADDRESS=127.0.0.1:2379
+export CARGO_TARGET_DIR=$PWD/target/test-clients/example CARGO_PROFILE_DEV_DEBUG=false
+# Outside the tree, where `cargo init` would join the workspace.
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+# Prints the code block of this type from standard input.
+code_block() {
+  awk -v fence="\`\`\`$1" '/^```/ { inside = $0 == fence; next } inside'
+}
+
+ctl() {
+  "$TINYKV_CTL" --scheduler "$SCHEDULER" "$@"
+}
+
+follow() {
+  local language=$1 section program file run
+  # shellcheck disable=SC2016 # Markdown's backticks
+  local instruction='Save this as `([^`]+)`, and run `([^`]+)`'
+  section=$(awk -v heading="### $language" '/^##+ / { inside = $0 == heading } inside' "$PAGE")
+  [[ $section =~ $instruction ]] || die "$PAGE does not say how to run the example in $language"
+  file=${BASH_REMATCH[1]} run=${BASH_REMATCH[2]}
+  program=$(code_block "${language,,}" <<<"$section")
+  [[ $program == *"$ADDRESS"* ]] || die "the example in $language does not connect to $ADDRESS"
+  mkdir "$scratch/$language"
+  cd "$scratch/$language"
+  bash -euxc "$(code_block sh <<<"$section")"
+  printf '%s\n' "${program//"$ADDRESS"/$SCHEDULER}" >"$file"
+  ctl txn delete alice
+  ctl txn delete bob
+  timeout --foreground 20m bash -xc "$run"
+  [[ "$(ctl txn get alice) $(ctl txn get bob)" == "90 110" ]] || die "the example in $language did not commit both keys"
+}
+
+status=0
+for language in Go Python Java Rust; do
+  name="example in ${language,,}"
+  if ! grep -qF "$(printf '%s\n' "$@")" <<<"$name"; then continue; fi
+  began=$SECONDS outcome=ok
+  # Not in a condition, where a failed step would not end it.
+  set +e
+  (
+    set -e
+    follow "$language"
+  ) >&2 </dev/null
+  code=$?
+  set -e
+  if ((code != 0)); then outcome="FAILED with exit code $code" status=1; fi
+  printf 'manual  %-42s %6d s  %s\n' "$name" $((SECONDS - began)) "$outcome"
+done
+exit "$status"
