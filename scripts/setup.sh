@@ -17,6 +17,7 @@
 #   browser     Chromium, for the tests of web pages
 #   monitoring  Prometheus and promtool, for the tests of the alert rules
 #   s3          rclone 1.65 or later, whose S3 server the backup tests use
+#   released    Python 3, ip and jq, which run the commands of the released manuals
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
@@ -129,6 +130,11 @@ missing_packages() {
       fixtures) if ! has xz; then echo xz-utils; fi ;;
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
       monitoring) if ! has prometheus || ! has promtool; then echo prometheus; fi ;;
+      released)
+        if ! has python3; then echo python3; fi
+        if ! has ip; then echo iproute2; fi
+        if ! has jq; then echo jq; fi
+        ;;
       api | notices) if ! has jq; then echo jq; fi ;;
       chart)
         if ! has gnuplot; then echo gnuplot-nox; fi
@@ -166,7 +172,7 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }

@@ -4,7 +4,12 @@
 //! what `make` says of it. Programs of the tree are asked themselves: with `--help` at its end a command line is read, and nothing is done. Blocks marked
 //! `sh run` take seconds, and `--run` carries them out as a reader would: from top to bottom, in the folder of the tree.
 
-use std::{collections::BTreeMap, env, fs, path::PathBuf, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::PathBuf,
+    process::Command,
+};
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
@@ -51,6 +56,56 @@ pub fn check(run: bool) -> Result<()> {
         to_run.iter().try_for_each(|(page, lines)| carry_out(page, lines))
     } else {
         Err(Error::Commands { wrong })
+    }
+}
+
+/// Prints each command of the pages as tab-separated fields: `block` or `text`, what is wrong with it, and the command.
+///
+/// # Errors
+/// If a page, the Makefile or `labs.toml` cannot be read.
+pub fn list(pages: &[PathBuf]) -> Result<()> {
+    let targets = targets(&makefile()?, &Labs::load()?);
+    let mut commands = BTreeSet::new();
+    for page in pages {
+        commands.extend(read_unmarked(&fs::read_to_string(page).map_err(at(page))?));
+    }
+    for (place, line) in commands {
+        println!("{place}\t{}\t{line}", what_is_wrong(&words(&line), &targets).unwrap_or_default());
+    }
+    Ok(())
+}
+
+/// The commands in any code of a page, because early manuals do not mark their blocks.
+fn read_unmarked(text: &str) -> Vec<(&'static str, String)> {
+    let (mut found, mut block) = (Vec::new(), None::<String>);
+    let mut add = |place, code: &str| {
+        // Indented lines are output, or parts of diagrams.
+        for line in code.replace("\\\n", " ").lines().filter(|line| !line.starts_with(' ')) {
+            let line = line.trim_start_matches("$ ").trim_start_matches("sudo ");
+            let line = line.split(" #").next().unwrap_or_default().trim();
+            if line.split(" | ").any(is_our_command) {
+                found.push((place, line.to_owned()));
+            }
+        }
+    };
+    for event in Parser::new_ext(text, Options::ENABLE_TABLES) {
+        match event {
+            Event::Start(Tag::CodeBlock(_)) => block = Some(String::new()),
+            Event::Text(text) => block.iter_mut().for_each(|block| block.push_str(&text)),
+            Event::End(TagEnd::CodeBlock) => add("block", &block.take().unwrap_or_default()),
+            Event::Code(code) if code.contains(' ') => add("text", &code),
+            _ => {}
+        }
+    }
+    found
+}
+
+fn is_our_command(command: &str) -> bool {
+    let mut words = command.split_whitespace().filter(|word| variable(word).is_none());
+    match words.next().and_then(|program| program.rsplit('/').next()) {
+        Some("cargo") => words.next() == Some("x"),
+        Some(name) => name == "make" || PROGRAMS.contains(&name),
+        None => false,
     }
 }
 
@@ -138,16 +193,22 @@ fn what_is_wrong(words: &[String], targets: &Targets) -> Option<String> {
     }
 }
 
-/// Where cargo puts a program.
+/// A program in the directory `TINYKV_PROGRAMS`, or else that of `make build`.
 fn built(name: &str) -> PathBuf {
-    tree::target().join("debug").join(name)
+    env::var_os("TINYKV_PROGRAMS").map_or_else(|| tree::target().join("debug"), PathBuf::from).join(name)
 }
 
 /// Why a program does not take these arguments.
 fn refused(program: PathBuf, arguments: &[&str]) -> Option<String> {
     match Command::new(&program).args(arguments).arg("--help").output() {
         Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_owned()),
+        Ok(output) => Some(
+            String::from_utf8_lossy(&output.stderr)
+                .lines()
+                .find(|line| !line.is_empty())
+                .unwrap_or("failed")
+                .to_owned(),
+        ),
         Err(error) => Some(error.to_string()),
     }
 }
@@ -181,6 +242,13 @@ mod tests {
         let page = "`make test` and `make`\n\n```\nnot this\n```\n\n```sh\none\n```\n\n```sh run\ntwo\nthree\n```\n";
         let shown = |lines: &str, is_run| Shown { lines: lines.to_owned(), is_run };
         assert_eq!(read(page), [shown("make test", false), shown("one\n", false), shown("two\nthree\n", true)]);
+    }
+
+    #[test]
+    fn commands_of_a_released_manual_need_no_mark() {
+        let page = "`tinykv` `tinykv up` `ls -l`\n\n```\n$ date | bin/tinykv  # why\n tinykv\nA=1 make\\\nsim\n```\n";
+        let expected = [("text", "tinykv up"), ("block", "date | bin/tinykv"), ("block", "A=1 make sim")];
+        assert_eq!(read_unmarked(page), expected.map(|(place, line)| (place, line.to_owned())));
     }
 
     #[test]

@@ -35,6 +35,9 @@ pub enum Command {
         /// Also run the code blocks marked `sh run`.
         #[arg(long)]
         run: bool,
+        /// Instead, print the commands in these pages of a released manual, each with the result of its check.
+        #[arg(long, value_name = "PAGE", num_args = 1.., conflicts_with = "run")]
+        list: Option<Vec<std::path::PathBuf>>,
     },
     /// Check that the links in the documentation are not broken.
     #[cfg(feature = "upkeep")]
@@ -73,7 +76,9 @@ pub fn run(command: Command) -> Result<()> {
         Command::TestAll { list: true, .. } => tiers::list_parts(),
         Command::TestAll { parts, .. } => tiers::test_all(&parts),
         #[cfg(feature = "upkeep")]
-        Command::Commands { run } => commands::check(run),
+        Command::Commands { list: Some(pages), .. } => commands::list(&pages),
+        #[cfg(feature = "upkeep")]
+        Command::Commands { run, .. } => commands::check(run),
         #[cfg(feature = "upkeep")]
         Command::Links => links::check(),
         #[cfg(feature = "upkeep")]
