@@ -7,8 +7,8 @@ use client_core::Pair;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
-    TxnRequest, TxnResponse, request_op, response_op,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
 use proto::pdpb::ResponseHeader;
 use tonic::transport::Channel;
@@ -120,6 +120,36 @@ impl SchedulerClient {
         let failure = vec![RequestOp { request: Some(put) }];
         let request = TxnRequest { compare: vec![is_greater], success: Vec::new(), failure };
         self.call_etcd("Txn", request, |mut kv, request| async move { kv.txn(request).await }).await.map(drop)
+    }
+
+    /// The current version of an etcd key. That of a missing key has no value, and revision 0.
+    pub(crate) async fn etcd_version(&self, key: Bytes) -> Result<KeyValue> {
+        let found = self.etcd_range(RangeRequest { key: key.clone(), ..Default::default() }).await?.kvs.pop();
+        Ok(found.unwrap_or(KeyValue { key, ..Default::default() }))
+    }
+
+    /// Writes all values if every key still has its `mod_revision`. After a retry, `false` may be due to this write.
+    /// A full quota is reported as `OutOfRange`, so that it is not retried.
+    pub(crate) async fn etcd_put_if_unchanged(&self, versions: Vec<KeyValue>) -> Result<bool> {
+        let mut request = TxnRequest::default();
+        for KeyValue { key, value, mod_revision, .. } in versions {
+            request.compare.push(Compare {
+                result: CompareResult::Equal.into(),
+                target: CompareTarget::Mod.into(),
+                key: key.clone(),
+                target_union: Some(TargetUnion::ModRevision(mod_revision)),
+                range_end: Bytes::new(),
+            });
+            let put = request_op::Request::RequestPut(PutRequest { key, value, ..Default::default() });
+            request.success.push(RequestOp { request: Some(put) });
+        }
+        let send = |mut kv: KvClient<Channel>, request: TxnRequest| async move {
+            kv.txn(request).await.map_err(|status| match status.code() {
+                Code::ResourceExhausted => Status::out_of_range(status.message()),
+                _ => status,
+            })
+        };
+        Ok(self.call_etcd("Txn", request, send).await?.succeeded)
     }
 
     /// Deletes an etcd key, if it exists.

@@ -174,6 +174,7 @@ pub use error::{Error, Result};
 pub use maintenance::Maintenance;
 #[doc(hidden)]
 pub use range_deletions::RangeDeletionAnnouncer;
+pub use range_deletions::RangeDeletionWatch;
 pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;

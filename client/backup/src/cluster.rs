@@ -57,7 +57,22 @@ pub trait Source: Clone + Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Whether such a deletion, which no hold prevents, may have removed versions since `timestamp`.
+    /// Like [`await_range_deletions`](Self::await_range_deletions), but does not wait to see whether more follow.
+    fn await_running_range_deletions(&self, keyspace: Option<u32>) -> impl Future<Output = Result<()>> + Send {
+        self.await_range_deletions(keyspace)
+    }
+
+    /// Like [`has_range_deletion_since`](Self::has_range_deletion_since), for the keys of one range.
+    fn has_range_deletion_in(
+        &self,
+        keyspace: Option<u32>,
+        _range: KeyRange,
+        timestamp: u64,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        self.has_range_deletion_since(keyspace, timestamp)
+    }
+
+    /// Whether a range deletion, which no hold prevents, may have removed versions since `timestamp`.
     fn has_range_deletion_since(
         &self,
         _keyspace: Option<u32>,

@@ -1,7 +1,10 @@
 //! `KvDeleteRange`, which a store announces first, so that backups and exports do not save a torn snapshot.
+//!
+//! A first run without an announcement finds the oldest version in the range. If there is none, that run is all.
 
 use std::sync::Arc;
 
+use client::KeyRange;
 use futures_util::future::BoxFuture;
 use proto::keyspace;
 use proto::kvrpcpb::{DeleteRangeRequest, DeleteRangeResponse};
@@ -11,7 +14,10 @@ use storage::txn::TxnResponse;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::answers::AnswerRoom;
+use super::guarded_deletion::GuardedDeletion;
+use super::panics;
 use super::txn::TxnCommands;
+use crate::metrics::Command;
 
 /// The memory quota of the deletions' tasks, which outlive their requests, and the size of one without its request.
 static TASK_MEMORY: Semaphore = Semaphore::const_new(64 << 20);
@@ -39,18 +45,56 @@ impl<S: AnyStorage> TxnCommands<S> {
         let Some(announcer) = self.range_deletions.clone().filter(|_| may_delete) else {
             return self.run(request, room).await;
         };
-        let announce: Announce =
-            Box::new(move |deletion| Box::pin(async move { announcer.run(keyspace, deletion).await }));
-        self.delete_announced(request, room, announce).await
+        let announce = |oldest_ts| -> Announce {
+            let announcer = announcer.clone();
+            let range = KeyRange { start: request.start_key.clone(), end: request.end_key.clone() };
+            let is_applied = |response: &Option<_>| *response == Some(DeleteRangeResponse::default());
+            Box::new(move |deletion| {
+                Box::pin(async move { announcer.run_in(keyspace, range, oldest_ts, deletion, is_applied).await })
+            })
+        };
+        let steps = Box::pin(self.delete_in_steps(&request, room, announce));
+        self.run_steps(Command::KvDeleteRange, &request.context.clone().unwrap_or_default(), steps).await
+    }
+
+    async fn delete_in_steps(
+        &self,
+        request: &DeleteRangeRequest,
+        room: &Arc<AnswerRoom>,
+        announce: impl Fn(u64) -> Announce,
+    ) -> DeleteRangeResponse {
+        let mut announced = None;
+        loop {
+            let deletion = GuardedDeletion::new(request.clone(), announced);
+            let unannounced = deletion.unannounced.clone();
+            let response = match announced {
+                None => self.delete_guarded(deletion, room).await,
+                Some(oldest_ts) => self.delete_announced(deletion, room, announce(oldest_ts)).await,
+            };
+            announced = match unannounced.get().filter(|_| response == DeleteRangeResponse::default()) {
+                None => return response,
+                Some(oldest_ts) if announced.is_none() => Some(*oldest_ts),
+                // An older version has arrived meanwhile. This covers all, so the third run is the last.
+                Some(_) => Some(0),
+            };
+        }
+    }
+
+    async fn delete_guarded(&self, mut deletion: GuardedDeletion, room: &AnswerRoom) -> DeleteRangeResponse {
+        let ctx = deletion.request.context.take().unwrap_or_default();
+        let running: BoxFuture<'_, DeleteRangeResponse> =
+            Box::pin(storage::ext::keyspace::run(self.store(), &ctx, deletion, room));
+        panics::catch(Command::KvDeleteRange, running).await.unwrap_or_else(panics::response)
     }
 
     async fn delete_announced(
         &self,
-        request: DeleteRangeRequest,
+        deletion: GuardedDeletion,
         room: &Arc<AnswerRoom>,
         announce: Announce,
     ) -> DeleteRangeResponse {
-        let Ok(memory) = TASK_MEMORY.try_acquire_many((TASK_BYTES + prost::Message::encoded_len(&request)) as u32)
+        let request = &deletion.request;
+        let Ok(memory) = TASK_MEMORY.try_acquire_many((TASK_BYTES + prost::Message::encoded_len(request)) as u32)
         else {
             let reason = "too many range deletions are pending; retry later, or run `tinykv-ctl health`";
             return DeleteRangeResponse::failed(storage::Error::server_is_busy(reason));
@@ -62,7 +106,7 @@ impl<S: AnyStorage> TxnCommands<S> {
         let completion = progress.clone();
         let announced = announce(Box::pin(async move {
             progress.try_send(Step::Announced).ok()?;
-            let response = commands.run(request, &room).await;
+            let response = commands.delete_guarded(deletion, &room).await;
             if !response.is_misplaced() {
                 return Some(response);
             }
@@ -181,9 +225,34 @@ mod tests {
                 Ok(response)
             })
         });
-        let response = commands.delete_announced(request, &room, announce);
+        let response = commands.delete_announced(GuardedDeletion::new(request, Some(0)), &room, announce);
         let error = timeout(2 * LIMIT, response).await.expect("a response in time").region_error;
         (leader, error.expect("a region error"), ended)
+    }
+
+    #[tokio::test]
+    async fn a_version_that_arrives_during_the_announcement_is_announced_too() {
+        let (data, metrics) = (Standalone::new(MemEngine::new()), Arc::new(Metrics::new()));
+        let room = AnswerMemory::new(1 << 20, &metrics).room(None);
+        let commands = TxnCommands::new(data.clone(), Default::default(), 0, Default::default(), metrics);
+        let commit = |ts| {
+            let put = Modify::Put { cf: Cf::Write, key: storage::mvcc::Key::new(b"k").at(ts), value: "v".into() };
+            let data = data.clone();
+            async move { KvStorage::write(&data, &Context::default(), vec![put], None).await.unwrap() }
+        };
+        let announced = Mutex::new(Vec::new());
+        let announce = |oldest_ts| -> Announce {
+            announced.lock().unwrap().push(oldest_ts);
+            let older = commit(10).boxed();
+            Box::new(|deletion| older.then(|()| deletion).map(Ok).boxed())
+        };
+        commit(20).await;
+        // The second request finds the range empty.
+        for _ in 0..2 {
+            let response = commands.delete_in_steps(&DeleteRangeRequest::default(), &room, announce).await;
+            assert_eq!(response, DeleteRangeResponse::default());
+            assert_eq!(*announced.lock().unwrap(), [20, 0]);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -33,6 +33,7 @@ pub mod deadlock;
 mod delete_range;
 mod destroy;
 mod feedback;
+mod guarded_deletion;
 pub mod health;
 pub mod incoming;
 mod pages;

@@ -41,7 +41,7 @@ use crate::stopwatch::Stopwatch;
 /// Commands on up to this many keys run on the calling thread.
 const INLINE_KEYS: usize = 256;
 /// Records that are passed there at a time: about a millisecond's work.
-const INLINE_RECORDS: usize = 4096;
+pub(super) const INLINE_RECORDS: usize = 4096;
 
 /// The response to a command. `C::Response` does not resolve through the released supertrait of [`Rpc`].
 pub(super) type ResponseOf<C> = <C as AnyCommand>::Response;
@@ -185,6 +185,22 @@ impl<S: AnyStorage> TxnCommands<S> {
         let answer = stopwatch.time(running).await;
         self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
         answer
+    }
+
+    /// Checks the context of a request that runs several commands, and records it in the metrics once.
+    pub(super) async fn run_steps<A: TxnResponse>(
+        &self,
+        name: metrics::Command,
+        ctx: &Context,
+        steps: impl Future<Output = A>,
+    ) -> A {
+        let mut stopwatch = Stopwatch::start(self.arrived);
+        let response = match self.check_context(ctx) {
+            Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
+            Ok(()) => stopwatch.time(pin!(steps)).await,
+        };
+        self.metrics.finish(name, ctx.region_id, &stopwatch, response.is_misplaced());
+        response
     }
 
     /// Like [`run`](Self::run), for a request that processes a whole region.

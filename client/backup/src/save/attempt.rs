@@ -63,17 +63,24 @@ fn transactional(scope: &Scope, keyspaces: &[Keyspace]) -> Vec<Option<u32>> {
 }
 
 impl Attempt {
-    /// Chooses a timestamp, holds it, and writes the plan.
+    /// Chooses a timestamp, holds it, and writes the plan. An attempt starts right after a range deletion, to finish
+    /// before the next. The last one instead waits for a series of them to end.
     pub(super) async fn start<S: Source>(
         source: &S,
         chain: &Chain,
         options: &BackupOptions,
+        is_last: bool,
     ) -> Result<(Self, S::Hold)> {
         let keyspaces = keyspaces_in(source, &options.scope).await?;
         if !options.allow_range_deletions {
             let wait = |keyspace| {
                 let source = source.clone();
-                async move { source.await_range_deletions(keyspace).await }
+                async move {
+                    match is_last {
+                        true => source.await_range_deletions(keyspace).await,
+                        false => source.await_running_range_deletions(keyspace).await,
+                    }
+                }
             };
             parallel(options.work.jobs.get(), transactional(&options.scope, &keyspaces), wait).await?;
         }

@@ -29,7 +29,7 @@ use crate::verify::{Depth, check_each, verify_files};
 use crate::work::{Work, parallel};
 
 /// How many snapshots a run tries while range deletions tear them.
-const MAX_ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 4;
 
 /// What [`back_up`] saves, and how.
 #[derive(Clone, Default)]
@@ -91,7 +91,7 @@ pub(crate) async fn extend<S: Source>(source: &S, chain: Chain, options: &Backup
     let (outcome, attempt) = loop {
         let (attempt, hold) = match resumed.take() {
             Some(resumed) => resumed,
-            None => Attempt::start(source, &chain, options).await?,
+            None => Attempt::start(source, &chain, options, holds.len() + 1 == MAX_ATTEMPTS).await?,
         };
         let run = Arc::new(Run::new(source, &chain, &attempt, options));
         let outcome = finish(&run, attempt, &hold).await;

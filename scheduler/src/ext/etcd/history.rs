@@ -65,6 +65,8 @@ pub(super) struct Sizes {
     pub live: usize,
     /// Of the cluster's own keys as they are; see [`proto::is_reserved_etcd_key`].
     pub reserved: usize,
+    /// Of those under [`DELETED_RANGES_PREFIX`](super::DELETED_RANGES_PREFIX), which `reserved` does not include.
+    pub deleted_ranges: usize,
     /// Of what a compaction removes.
     pub past: usize,
 }
@@ -72,7 +74,13 @@ pub(super) struct Sizes {
 impl Sizes {
     /// The size that the current version of a key counts towards.
     fn current(&mut self, key: &[u8]) -> &mut usize {
-        if proto::is_reserved_etcd_key(key) { &mut self.reserved } else { &mut self.live }
+        if key.starts_with(super::DELETED_RANGES_PREFIX.as_bytes()) {
+            &mut self.deleted_ranges
+        } else if proto::is_reserved_etcd_key(key) {
+            &mut self.reserved
+        } else {
+            &mut self.live
+        }
     }
 }
 

@@ -49,6 +49,10 @@ pub const MAX_REQUEST_BYTES: usize = 3 << 19;
 pub const MAX_BYTES: usize = 64 << 20;
 /// The memory limit of the reserved keys: 1 KiB for each of 65,536 keyspaces, which holds its three records.
 const MAX_RESERVED_BYTES: usize = 65_536 << 10;
+/// The prefix of the reserved keys in which stores list the ranges that they delete. `v1` or a keyspace's id follows.
+pub(crate) const DELETED_RANGES_PREFIX: &str = "/tinykv/range-deletion/ranges/";
+/// Their own memory limit. Stores can do without them, so they must not displace the other reserved keys.
+const MAX_DELETED_RANGES_BYTES: usize = 16 << 20;
 /// The longest time to live of a lease, in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest TTL. A shorter request is raised to it.
@@ -97,7 +101,7 @@ impl<E: Engine> Etcd<E> {
     /// The memory used by the keys and their old versions.
     pub fn bytes(&self) -> (usize, usize) {
         let sizes = self.history.sizes();
-        (sizes.live + sizes.reserved, sizes.past)
+        (sizes.live + sizes.reserved + sizes.deleted_ranges, sizes.past)
     }
 
     /// Reads keys.
@@ -175,6 +179,7 @@ impl<E: Engine> Etcd<E> {
     fn seal(&mut self, mut batch: WriteBatch) -> Result<()> {
         if self.history.has_outgrown(|sizes| sizes.live, MAX_BYTES)
             || self.history.has_outgrown(|sizes| sizes.reserved, MAX_RESERVED_BYTES)
+            || self.history.has_outgrown(|sizes| sizes.deleted_ranges, MAX_DELETED_RANGES_BYTES)
         {
             return Err(Refusal::NoSpace.into());
         }

@@ -309,7 +309,13 @@ async fn a_limited_client_reaches_only_the_etcd_keys_of_its_own_backups() {
     let other_ids = [bank.to_string(), "999".into(), format!("0{shop}"), format!("+{shop}"), format!("{shop}/")];
     for scope in other_ids.iter().map(String::as_str).chain(["v1", ""]) {
         assert_denied(call(limited, RANGE, read(deletion(scope))).await);
+        assert_denied(call(limited, RANGE, read(deletion(&format!("ranges/{scope}")))).await);
     }
+    let in_shop = cluster.admin.in_keyspace_id(Some(shop));
+    commit(&in_shop, "t").await;
+    in_shop.maintenance().destroy_range(..).await.unwrap();
+    let ranges = call(limited, RANGE, read(deletion(&format!("ranges/{shop}")))).await.unwrap();
+    assert_eq!(RangeResponse::decode(ranges).unwrap().kvs.len(), 1);
     assert_denied(call(limited, RANGE, RangeRequest { range_end: "\0".into(), ..read(own.clone()) }).await);
     let watch = proto::meta_storagepb::WatchRequest { key: own.clone(), ..Default::default() };
     assert_denied(call(limited, "/meta_storagepb.MetaStorage/Watch", watch).await);

@@ -4,7 +4,82 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, Stdio};
 
+use client::{KeyRange, RangeDeletionAnnouncer};
+use futures_util::future::join_all;
+use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::kv_client::KvClient;
+
 use super::*;
+
+fn only(number: usize) -> KeyRange {
+    KeyRange { start: key(number), end: key(number + 1) }
+}
+
+async fn destroy(client: &Client, number: usize) {
+    client.maintenance().destroy_range(only(number)).await.expect("delete the range");
+}
+
+async fn is_torn(client: &Client, number: usize, ts: u64) -> bool {
+    client.has_range_deletion_in(only(number), ts).await.expect("ask")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_deletion_of_its_versions_tears_a_snapshot() {
+    let cluster = cluster_of(1).await;
+    let v1 = cluster.client().await;
+    v1.scheduler().create_keyspace("shop", BTreeMap::new(), None).await.expect("create a keyspace");
+    for client in [&v1.in_keyspace("shop").await.expect("open it"), &v1] {
+        load(client, pairs(0..3, "old", 10)).await;
+        let ts = now(client).await;
+        destroy(client, 5).await;
+        load(client, pairs(5..6, "new", 10)).await;
+        destroy(client, 5).await;
+        assert!(!client.has_range_deletion_since(ts).await.expect("ask"));
+        destroy(client, 1).await;
+        assert_eq!(join_all((0..3).map(|number| is_torn(client, number, ts))).await, [false, true, false]);
+        assert!(!is_torn(client, 1, now(client).await).await, "the announcement ends with the deletion");
+        assert_eq!(transactional(client).await.len(), 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_stores_lose_no_announcement() {
+    let cluster = cluster_of(1).await;
+    let client = &cluster.client().await;
+    let (stores, ts) = (&[(); 3].map(|()| RangeDeletionAnnouncer::new(client.clone())), now(client).await);
+    let delete =
+        |number: usize| stores[number % 3].run_in(None, only(number), 0, is_torn(client, number, ts), |_| true);
+    for was_announced in join_all((0..30).map(delete)).await {
+        assert!(was_announced.expect("announce"));
+    }
+    assert_eq!(join_all((0..30).map(|number| is_torn(client, number, ts))).await, [true; 30]);
+
+    // The next leader may still apply a deletion whose outcome is unknown.
+    let ended = stores[0].run_in(None, only(40), 0, now(client), |_| false).await.expect("announce");
+    assert!(is_torn(client, 40, ended + storage::mvcc::timestamp(3000, 0)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_space_for_its_range_a_deletion_counts_for_the_whole_keyspace() {
+    let cluster = cluster_of(1).await;
+    let client = cluster.client().await;
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.scheduler_addr()));
+    let mut etcd = KvClient::new(endpoint.expect("an address").connect().await.expect("connect"));
+    let (mut id, mut len) = (0, 1 << 20);
+    while len > 0 {
+        let key = format!("{}ranges/{id}", proto::RANGE_DELETION_PREFIX);
+        match etcd.put(PutRequest { key: key.into(), value: vec![0; len].into(), ..Default::default() }).await {
+            Ok(_) => id += 1,
+            Err(status) if status.code() == tonic::Code::ResourceExhausted => len /= 2,
+            Err(error) => panic!("{error}"),
+        }
+        assert!(id < 50, "the ranges have no quota of their own");
+    }
+    load(&client, pairs(0..2, "old", 10)).await;
+    let ts = now(&client).await;
+    destroy(&client, 0).await;
+    assert!(is_torn(&client, 0, ts).await && is_torn(&client, 1, ts).await);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_starts_afresh_after_a_range_deletion() {

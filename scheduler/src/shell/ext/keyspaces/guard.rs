@@ -21,6 +21,7 @@ use security::limited::{Admission, Checks, Guard, denied};
 use storage::Engine;
 use tonic::Status;
 
+use crate::ext::etcd::DELETED_RANGES_PREFIX;
 use crate::ext::keyspaces::has_own_gc;
 use crate::shell::node::Node;
 use crate::state::Error;
@@ -192,9 +193,11 @@ impl<E: Engine> Caller<E> {
         }
     }
 
-    /// Also allows the key from which a backup learns of range deletions in its keyspace.
+    /// Also allows the keys from which a backup learns of range deletions in its keyspace.
     fn check_etcd_range(&self, EtcdRead { key, range_end }: EtcdRead) -> Verdict {
-        let id = str::from_utf8(&key).ok().and_then(|key| canonical_id(key.strip_prefix(RANGE_DELETION_PREFIX)?));
+        let id = str::from_utf8(&key).ok().and_then(|key| {
+            canonical_id(key.strip_prefix(DELETED_RANGES_PREFIX).or(key.strip_prefix(RANGE_DELETION_PREFIX))?)
+        });
         match id.filter(|_| range_end.is_empty()) {
             Some(id) => self.check_id(Some(id)).map(drop),
             None if PruningRecord::scope_of(&key).is_some() => self.check_pruning_record(EtcdRead { key, range_end }),
