@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Client, Pair, RawEntry, SafePointHold};
+use client::{CallError, Client, KeyRange, Pair, RangeDeletionWatch, RawEntry, SafePointHold};
 use futures_util::{StreamExt, TryStreamExt};
 use indicatif::ProgressBar;
 use kv_types::text::unescape;
@@ -25,7 +25,7 @@ const LOOKAHEAD_BYTES: usize = 16 << 20;
 /// How long the snapshot of a killed export is kept for resuming.
 const HOLD_TTL: Duration = Duration::from_secs(10 * 60);
 const TORN: &str = "a range deletion (KvDeleteRange or UnsafeDestroyRange) ran during the export. It removes all \
-                    versions of its keys, so the snapshot may be incomplete";
+                    versions of its keys, so the snapshot may be incomplete (--allow-range-deletions accepts that)";
 
 #[derive(Args, Debug)]
 pub struct Export {
@@ -43,6 +43,9 @@ pub struct Export {
     /// The format. By default it follows from the file name, and is jsonl for standard output.
     #[arg(long, value_enum, ignore_case = true)]
     format: Option<Format>,
+    /// Continue through transactional range deletions. The export may then lack any part of the data that they delete.
+    #[arg(long)]
+    allow_range_deletions: bool,
 }
 
 impl Export {
@@ -59,20 +62,31 @@ impl Export {
         if is_stream { ignore_closed_pipe(self.print(client, &job).await) } else { self.save(client, &job).await }
     }
 
+    /// The keys that no range deletion may touch, unless deletions are allowed.
+    fn guarded(&self, job: &Job) -> Option<KeyRange> {
+        let range = KeyRange { start: job.from.clone().into(), end: job.to.clone().unwrap_or_default().into() };
+        (!self.allow_range_deletions).then_some(range)
+    }
+
+    /// A raw export has no snapshot to watch.
+    fn watch(&self, client: &Client, job: &Job, hold: Option<&SafePointHold>) -> Option<RangeDeletionWatch> {
+        Some(client.watch_range_deletions(self.guarded(job)?, hold?.ts()))
+    }
+
     async fn print(&self, client: &Client, job: &Job) -> Result<()> {
         let (mut stream, mut count) = (Stream::new(std::io::stdout(), job.spelling(), LOOKAHEAD_BYTES), 0);
         let failed = at(Path::new("standard output"));
-        let hold = if self.raw { None } else { Some(hold_new_snapshot(client).await?) };
+        let hold = if self.raw { None } else { Some(hold_new_snapshot(client, self.guarded(job)).await?) };
+        let watch = self.watch(client, job, hold.as_ref());
         let scanned = scan(client, job, None, hold.as_ref(), |entries| {
             count += entries.len() as u64;
             stream.append(entries).map_err(&failed)
         })
         .await
         .and_then(|()| stream.finish().map_err(&failed));
-        let timestamp = hold.as_ref().map(SafePointHold::ts);
         release(hold).await;
         scanned?;
-        if is_torn(client, timestamp).await? {
+        if is_torn(watch).await? {
             return Err(Error::Usage(format!("{TORN}. Discard the output, and run the command again")));
         }
         eprintln!("exported {}", pair_count(count));
@@ -82,7 +96,8 @@ impl Export {
     async fn save(&self, client: &Client, job: &Job) -> Result<()> {
         check_absent(&self.file)?;
         let mut part = Part::open(&self.file, job.clone())?;
-        let hold = if self.raw { None } else { Some(hold_snapshot_of(client, &mut part).await?) };
+        let hold = if self.raw { None } else { Some(hold_snapshot_of(client, &mut part, self.guarded(job)).await?) };
+        let watch = self.watch(client, job, hold.as_ref());
         if part.content.pairs > 0 {
             eprintln!("resuming after the {} in {}", pair_count(part.content.pairs), part.path.display());
         }
@@ -93,7 +108,7 @@ impl Export {
             Ok(())
         })
         .await?;
-        if is_torn(client, part.content.timestamp).await? {
+        if is_torn(watch).await? {
             release(hold).await;
             part.discard()?;
             let name = self.file.display();
@@ -130,10 +145,10 @@ pub(super) fn key_range(from: &str, to: Option<&str>) -> Result<(Vec<u8>, Option
     }
 }
 
-/// Whether a range deletion may have removed pairs from the snapshot at `timestamp`. A raw export has none.
-async fn is_torn(client: &Client, timestamp: Option<u64>) -> Result<bool, CallError> {
-    match timestamp {
-        Some(timestamp) => client.has_range_deletion_since(timestamp).await,
+/// Whether a range deletion may have removed pairs from the watched snapshot.
+async fn is_torn(watch: Option<RangeDeletionWatch>) -> Result<bool, CallError> {
+    match watch {
+        Some(watch) => watch.is_torn().await,
         None => Ok(false),
     }
 }
@@ -173,7 +188,7 @@ async fn scan(
 }
 
 /// Holds the snapshot that `part` comes from. If there is none, or it is no longer whole, starts over with a new one.
-async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointHold> {
+async fn hold_snapshot_of(client: &Client, part: &mut Part, guarded: Option<KeyRange>) -> Result<SafePointHold> {
     if let Some(timestamp) = part.content.timestamp {
         match hold(client, timestamp).await {
             Err(CallError::Refused(_)) => {
@@ -181,7 +196,9 @@ async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointH
             }
             Err(error) => return Err(error.into()),
             Ok(hold) => {
-                if !client.has_range_deletion_since(timestamp).await? {
+                // The whole range counts, because the earlier run may have allowed range deletions.
+                let Some(range) = guarded.clone() else { return Ok(hold) };
+                if !client.has_range_deletion_in(range, timestamp).await? {
                     return Ok(hold);
                 }
                 release(Some(hold)).await;
@@ -190,13 +207,15 @@ async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointH
         }
     }
     part.clear()?;
-    let hold = hold_new_snapshot(client).await?;
+    let hold = hold_new_snapshot(client, guarded).await?;
     part.content.timestamp = Some(hold.ts());
     Ok(hold)
 }
 
-async fn hold_new_snapshot(client: &Client) -> Result<SafePointHold, CallError> {
-    client.await_range_deletions().await?;
+async fn hold_new_snapshot(client: &Client, guarded: Option<KeyRange>) -> Result<SafePointHold, CallError> {
+    if let Some(range) = guarded {
+        client.await_range_deletions_in(range).await?;
+    }
     hold(client, client.transactions().snapshot().await?.ts()).await
 }
 

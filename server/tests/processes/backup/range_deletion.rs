@@ -101,17 +101,27 @@ async fn a_backup_starts_afresh_after_a_range_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_fails_after_a_range_deletion() {
+async fn an_export_fails_only_after_a_deletion_in_its_range_that_is_not_allowed() {
     let cluster = cluster_of(1).await;
     let client = cluster.client().await;
     load(&client, pairs(0..300, "value", 10_000)).await;
-    let mut command = Command::new(program("tinykv"));
-    command.args(["--scheduler", cluster.scheduler_addr(), "export", "--format", "csv", "-"]);
-    let mut export = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("start the export");
-    // It has its snapshot now, and then waits for the full pipe.
-    export.stdout.as_mut().expect("a pipe").read_exact(&mut [0; 100]).expect("read");
-    client.maintenance().destroy_range(..).await.expect("delete the range");
-    let output = export.wait_with_output().expect("wait for the export");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains("range deletion"), "{error}");
+    let export_beside = async |deleted: Vec<usize>, flags: &[&str]| {
+        let mut command = Command::new(program("tinykv"));
+        command.args(["--scheduler", cluster.scheduler_addr(), "export", "--format", "csv", "-"]);
+        command.args(["--from", "000100", "--to", "000200"]).args(flags);
+        let mut export = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("start the export");
+        // It has its snapshot now, and then waits for the full pipe.
+        export.stdout.as_mut().expect("a pipe").read_exact(&mut [0; 1000]).expect("read");
+        for number in deleted {
+            destroy(&client, number).await;
+        }
+        let output = export.wait_with_output().expect("wait for the export");
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (is_saved, text) = export_beside((0..40).flat_map(|step| [99 - step, 200 + step]).collect(), &[]).await;
+    assert!(is_saved && text.contains("exported 100 "), "{text}");
+    let (is_saved, text) = export_beside(vec![199], &[]).await;
+    assert!(!is_saved && text.contains("--allow-range-deletions"), "{text}");
+    let (is_saved, text) = export_beside(vec![198], &["--allow-range-deletions"]).await;
+    assert!(is_saved, "{text}");
 }
