@@ -35,30 +35,6 @@ async fn a_series_in_format_3_restores_with_its_dates_and_its_agreement() {
     assert_eq!(reasons[1].1, "within");
 }
 
-#[tokio::test]
-#[ignore]
-async fn generate() {
-    let plain = open_directory("fixtures/format-3".as_ref());
-    let enc = plain.clone().with_keys(Keys::read("fixtures/format-2.key".as_ref()).unwrap());
-    let source = sample();
-    source.state().now += 30 * job::DAY;
-    source.timestamp().await.unwrap();
-    source.state().now = memory_cluster::START;
-    let mut r = Retention::keeping(9.try_into().unwrap());
-    r.chain_length = 2.try_into().unwrap();
-    source.state().boundaries.clear();
-    let o = BackupOptions::default();
-    for d in [&plain, &enc] {
-        source.state().data = sample().data();
-        back_up_and_prune(&source, d, &o, r).await.unwrap();
-        change(&source);
-        back_up_and_prune(&source, d, &o, r).await.unwrap();
-    }
-    source.state().data.clear();
-    r.accept_shrink = true;
-    back_up_and_prune(&source, &enc, &o, r).await.unwrap();
-}
-
 async fn check(destination: Destination) {
     let expected = sample();
     assert_eq!(verify(&destination, None, &small()).await.unwrap().len(), 2);
