@@ -13,9 +13,6 @@ find server/tests "${tools[@]}" -name '*.rs' -exec sed -i -E \
   -e 's|env!\("CARGO_BIN_EXE_([a-z-]+)"\)|\&(std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1")|' \
   -e 's|env!\("CARGO_TARGET_TMPDIR"\)|std::env::temp_dir().display().to_string()|' \
   -e 's|env!\("CARGO_MANIFEST_DIR"\)|"../server"|' {} +
-# These tests mean the format of the programs under test.
-find server/tests \( -name ctl.rs -o -name merges.rs \) -exec sed -i \
-  's|proto::format::CURRENT|std::env::var("DATA_FORMAT").unwrap().parse::<u32>().unwrap()|' {} +
 for root in server/tests/processes/main.rs "${tools[@]}"; do
   CODE=$assertions awk '/^(mod|use) / && !seen++ { printf "%s", ENVIRON["CODE"] } 1' "$root" >"$root.new"
   mv "$root.new" "$root"

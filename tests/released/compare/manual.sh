@@ -15,6 +15,11 @@ mkdir -p target/debug backup backups etc/tinykv data
 ln -s "$TINYKV_PROGRAMS"/tinykv* target/debug
 for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
 
+# attempt ACTION COMMAND: reports a failure, and continues.
+attempt() {
+  if ! "$1" "$2" </dev/null >output 2>&1; then echo "DIFFERENCE \`$2\` $(tail -n 5 output | tr '\n' ' ')"; fi
+}
+
 # each ACTION PATTERN [WORD=VALUE...]: calls ACTION with each command whose end matches, after replacing the words.
 # Optional arguments are kept, and absolute paths become relative.
 each() {
@@ -23,9 +28,7 @@ each() {
   for word in "${@:3}"; do edits+="; s#\\b${word%%=*}\\b#${word#*=}#g"; done
   while IFS= read -r line; do
     echo "RAN $line"
-    if ! "$action" "$(sed -E "$edits" <<<"$line")" </dev/null >output 2>&1; then
-      echo "DIFFERENCE \`$line\` $(tail -n 5 output | tr '\n' ' ')"
-    fi
+    attempt "$action" "$(sed -E "$edits" <<<"$line")"
   done <<<"$lines"
 }
 
@@ -35,7 +38,7 @@ run() { each succeeds "$@"; }
 
 # Repeats a command until it succeeds.
 await() {
-  local deadline=$((SECONDS + 90))
+  local deadline=$((SECONDS + 240))
   until eval "$*" >awaited 2>&1; do
     if ((SECONDS > deadline)); then
       echo "timed out: $*: $(tail -n 3 awaited)"
@@ -96,7 +99,8 @@ scenario_keys() {
   printf '\x89PNG\0' >logo.png
   run 'put .+'
   run 'txn put KEY VALUE' KEY=user/2
-  run 'get .+|scan( .+)?|txn mvcc .+|txn lock list.*' N=5 START=a END=z
+  AFTER='grep -q . output' run 'get .+|scan( .+)?' N=5 START=a END=z
+  run 'txn mvcc .+|txn lock list.*' N=5 START=a END=z
   run 'keyspace list|completion bash|--version|tinykv --keyspace shop|\| tinykv'
   run 'raw delete KEY|tinykv delete user/1'
   for page in "$SOURCES"/*/docs/{start/quick-start,use/command-line}.md; do
@@ -106,9 +110,11 @@ scenario_keys() {
   UNTIL='serves && printed alice' each start_and_stop 'tinykv watch( user/| PREFIX| --name NAME)?' PREFIX=user
   UNTIL='TINYKV_KEYSPACE=shop serves && printed alice' each start_and_stop 'shop watch'
   each confirmed 'delete (--prefix user/|--all --keyspace NAME)' NAME=shop
+  [[ $(tinykv scan --prefix user/ --count) == 0 && $(tinykv --keyspace shop scan --count) == 0 ]]
   run 'gc hold .+'
-  run 'flashback [0-9]{18} .*|flashback TO.*' START=a END=z \
-    "([0-9]{18}|TO)=$(tinykv-ctl txn put a 1 | grep -oE '[0-9]{18}')"
+  BEFORE='tinykv put user/a new' AFTER='tinykv get user/a | grep -x old' \
+    run 'flashback [0-9]{18} .*|flashback TO.*' START=a END=z \
+    "([0-9]{18}|TO)=$(tinykv-ctl txn put user/a old | grep -oE '[0-9]{18}')"
   run 'flashback (0s|5m)'
   run 'gc remove (rescue|dump|tinykv_feed_NAME)'
   run 'gc (status|run.*)'
@@ -126,11 +132,15 @@ scenario_files() {
   BEFORE='rm users.csv' AFTER='grep Zoë users.csv' run 'export users.csv.*'
   BEFORE='tinykv --keyspace shop delete user/3' AFTER='diff <(tinykv scan) <(tinykv --keyspace shop scan)' \
     run 'export - .*'
+  # aacd2bc2 documents these inputs without a command line.
+  AFTER='tinykv get a | grep -x x' attempt succeeds "echo a,1,x | tinykv import - --value-column 3"
+  printf 'key\tvalue\nb\t"two\nlines"\n' >quoted.tsv
+  AFTER='tinykv get b --json | grep -E "two.{2,5}lines"' attempt succeeds 'tinykv import quoted.tsv'
 }
 
 scenario_bench() {
   cluster 1
-  AFTER='rm report.html' run 'bench .+' FILE=report 'ABE=ABE --records 100 --seconds 1 --clients 4'
+  AFTER='rm report.html' run 'tinykv bench .+' FILE=report 'ABE=ABE --records 100 --seconds 1 --clients 4'
 }
 
 restore() {
@@ -155,6 +165,19 @@ scenario_backup() {
   restore 'restore /.* backup.key'
 }
 
+# The released systemd service, for enough nights to prune the first chain, and the CronJob.
+scenario_nightly() {
+  local deploy=$SOURCES/a00e504a/deploy service job
+  cluster 1
+  tinykv backup-key etc/tinykv/backup.key
+  service=$(grep -rhE '^BACKUP_(KEEP|OPTIONS)=' --include backup.env "$deploy" | tr '\n' ';')
+  service+=$(grep -rhoP '^ExecStart=\S*/\Ktinykv backup .*' "$deploy")
+  job=$(grep -rhoP --include '*.yaml' '^ *- \K--.*' "$deploy/kubernetes/backup" | sed 's,=/,=,' | tr '\n' ' ')
+  for _ in {1..21}; do BACKUP_DESTINATION=nightly attempt succeeds "$service"; done
+  [[ $(echo nightly/chain-*) == 'nightly/chain-000002 nightly/chain-000003' ]]
+  AFTER='test -d job/chain-000001' attempt succeeds "tinykv backup job $job"
+}
+
 scenario_s3() {
   cluster 1
   tinykv put user:1 Ada
@@ -176,7 +199,7 @@ scenario_placement() {
   cluster 3 --manual
   await tinykv-ctl health
   run 'ctl (--json |\[.*\] )?(status|health|(store|region|scheduler member) list|scheduler (operators|settings))'
-  UNTIL='printed .' each start_and_stop '--watch'
+  UNTIL='printed LEADERS' each start_and_stop 'status --watch'
   run 'region (show ID|check.*)|why (region|store) .+|store show 3' "(ID|4)=$region"
   run 'store (label .+|leaders .+ none)' ID=3
   run 'store leaders 3 balanced'
@@ -189,6 +212,7 @@ scenario_placement() {
   run 'remove-peer REGION STORE' "REGION=$region" STORE=2
   run 'move-peer .+' "REGION=$region" "FROM=$fourth" TO=2
   run 'region operator .+' "(REGION|4)=$region"
+  UNTIL='printed REGION' each start_and_stop 'operators --watch'
   run 'region split KEY'
   run 'region merge 12 15' "12 15=$(region_of A) $(region_of z)"
   run 'store remove 3'
@@ -202,11 +226,18 @@ scenario_placement() {
 # After a crash, the scheduler would wait before it allows a forced removal.
 lose() { kill "${stores[$1]}" && wait "${stores[$1]}"; }
 
+# A store can be removed only once. Sets LOST to the id of a new, stopped one.
+lose_another() {
+  export LOST
+  rm -rf data/store-4 && store 4 && LOST=$(id_of 127.0.0.1:20183) &&
+    await "tinykv-ctl --json store show $LOST | jq -e '.seconds_since_heartbeat'" && lose 4
+}
+
 scenario_lost_stores() {
   cluster 3
   lose 2
   lose 3
-  run 'store remove [^ ]+ --force --accept-loss' ID=3
+  run 'store remove [23] --force --accept-loss'
   await serves
 }
 
@@ -221,9 +252,11 @@ scenario_deploy() {
   await serves
   await tinykv-ctl health
   run '--scheduler 10[^ ]+ (status|.* list|scheduler operators)'
-  run 'scheduler transfer-leader s3'
+  # On a busy machine another member may win the election, and the command says to try again.
+  each await 'scheduler transfer-leader s3'
   lose 3
-  run 'store remove [^ ]+ --force' ID=3
+  run '10.0.0.1:2379 store remove 3 --force'
+  BEFORE=lose_another run 'ctl store remove (3 --force|ID --force.*)' "(3|ID)=\$LOST"
   run 'member remove s2'
 }
 

@@ -8,6 +8,7 @@ import argparse
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -21,7 +22,6 @@ BUILT = ROOT / "target/released"
 LOGS = BUILT / "logs"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 PROGRAMS = Path(os.environ.get("TINYKV_PROGRAMS", TARGET / "debug")).resolve()
-DATA_FORMAT = (ROOT / "docs/reference/versions.md").read_text().split("| current |")[1].split("|")[1].strip()
 # A job has a private network and private processes: the manuals' addresses reach only its own cluster, and no
 # process outlives it. The timeout only ends a job that hangs.
 ISOLATE = [
@@ -53,8 +53,13 @@ def released_tests(releases: list[str], work: Path) -> list[Job]:
     for release in releases:
         directory = BUILT / f"tests-{release}"
         if not (directory / "processes").is_file():
-            sys.exit(f"error: the tests of {release} are not built; run scripts/released.sh --tests")
-        for program in sorted(directory.iterdir()):
+            remedy = "echo 'the tests are not built; run scripts/released.sh --tests'; exit 1"
+            jobs.append(Job(f"{release}/missing", ["sh", "-c", remedy], work))
+            continue
+        # Some tests derive their scratch directory from their own path.
+        copy = work / release / "target/quick/deps"
+        shutil.copytree(directory, copy)
+        for program in sorted(copy.iterdir()):
             for test in re.findall(r"^(.*): test$", output(program, "--list"), re.MULTILINE):
                 name = test if program.name == "processes" else f"{program.name}::{test}"
                 if name.startswith(prefixes):
@@ -69,8 +74,7 @@ def run(job: Job) -> str:
     log.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as home, log.open("w") as file:
         path = f"{PROGRAMS}:{os.environ['PATH']}:{Path.home()}/.cargo/bin:/usr/sbin"
-        env = {"PATH": path, "HOME": home, "TMPDIR": home, "LANG": "C.UTF-8"}
-        env |= {"TINYKV_PROGRAMS": str(PROGRAMS), "DATA_FORMAT": DATA_FORMAT}
+        env = {"PATH": path, "HOME": home, "TMPDIR": home, "LANG": "C.UTF-8", "TINYKV_PROGRAMS": str(PROGRAMS)}
         command = [*ISOLATE, *job.command]
         code = subprocess.call(command, cwd=job.directory, env=env, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
     text = log.read_text(errors="replace")
@@ -159,7 +163,7 @@ def compare(only: str, workers: int, xtask: str, work: Path) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("only", nargs="?", default="", help="a regular expression for RELEASE/TEST or manual/SCENARIO")
-    parser.add_argument("--jobs", type=int, default=2, help="how many run at once (default: 2)")
+    parser.add_argument("--jobs", type=int, default=1, help="how many run at once (default: 1)")
     parser.add_argument("--xtask", default="cargo x", help="the command that runs xtask (default: cargo x)")
     arguments = parser.parse_args()
     for name in ["tinykv", "tinykv-ctl", "tinykv-scheduler", "tinykv-server"]:
