@@ -36,6 +36,7 @@ struct Directory {
     group: u32,
     has_acl: bool,
     has_default_acl: bool,
+    is_home: bool,
 }
 
 impl Access {
@@ -48,8 +49,9 @@ impl Access {
         let other_groups = getgroups()?.iter().map(|group| group.as_raw()).collect();
         let user = User { id: geteuid().as_raw(), group: getegid().as_raw(), other_groups };
         let device = existing.metadata()?.dev();
+        let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
         let ancestors = existing.ancestors().map_while(|path| {
-            // A directory above a mount point does not protect the file system where else it is mounted.
+            // A directory above a mount point does not protect the file system when it is mounted elsewhere.
             let metadata = path.metadata().ok().filter(|metadata| metadata.dev() == device)?;
             let has = |attribute: &str| rustix::fs::getxattr(path, attribute, &mut [0_u8; 0]).is_ok();
             Some(Directory {
@@ -58,24 +60,27 @@ impl Access {
                 group: metadata.gid(),
                 has_acl: has("system.posix_acl_access"),
                 has_default_acl: has("system.posix_acl_default"),
+                is_home: home.as_deref() == Some(path),
             })
         });
         Ok(Self::choose(&user, ancestors))
     }
 
     fn choose(user: &User, ancestors: impl IntoIterator<Item = Directory>) -> Self {
-        for (height, Directory { mode, owner, group, has_acl, has_default_acl }) in ancestors.into_iter().enumerate() {
+        for (height, directory) in ancestors.into_iter().enumerate() {
+            let Directory { mode, owner, group, has_acl, has_default_acl, is_home } = directory;
             let may_assign = user.id == 0 || user.group == group || user.other_groups.contains(&group);
             let shared = Self { mode: 0o700 | (mode & 0o070), group: may_assign.then_some(group) };
             if height == 0 && has_default_acl {
                 return Self { mode: 0o770, ..shared };
             }
-            if mode & 0o050 != 0o050 {
+            // Many systems create home directories with the mode 0750.
+            if mode & 0o050 != 0o050 || (is_home && mode & SETGID == 0) {
                 break;
             }
             let excludes_others = mode & 0o001 == 0;
             if excludes_others && has_acl {
-                return Self::ENCLOSED;
+                return Self { mode: Self::ENCLOSED.mode | shared.mode, ..shared };
             }
             if height == 0 && mode & SETGID != 0 {
                 return shared;
@@ -133,6 +138,25 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(target_os = "linux")]
+    fn both_kinds_of_acl_are_found() {
+        // The kernel's encoding of `u::rwx,u:ME:rx,g::-,m::rx,o::-`: a version, then tags, permissions and ids.
+        let entries = [(1, 7), (2, 5), (4, 0), (16, 5), (32, 0)];
+        let words = entries.into_iter().flat_map(|(tag, permissions)| [tag | (permissions << 16), geteuid().as_raw()]);
+        let acl: Vec<u8> = std::iter::once(2).chain(words).flat_map(u32::to_le_bytes).collect();
+        for (attribute, mode) in [("system.posix_acl_access", 0o755), ("system.posix_acl_default", 0o770)] {
+            let directory = tempfile::tempdir().unwrap();
+            fs::set_permissions(&directory, Permissions::from_mode(0o700)).unwrap();
+            let expected =
+                match rustix::fs::setxattr(directory.path(), attribute, &acl, rustix::fs::XattrFlags::empty()) {
+                    Err(rustix::io::Errno::NOTSUP) => Access::PRIVATE.mode,
+                    set => set.map(|()| mode).unwrap(),
+                };
+            assert_eq!(Access::below(directory.path()).unwrap().mode, expected, "{attribute}");
+        }
+    }
+
+    #[test]
     fn only_a_prepared_directory_is_shared() {
         let (own, joined, foreign) = (10, 20, 30);
         let user = User { id: 1, group: own, other_groups: vec![joined] };
@@ -151,7 +175,8 @@ mod tests {
             (vec![roots(0o775, joined)], shared(0o770, Some(joined))),
             (vec![mine(0o2755, foreign)], shared(0o750, None)),
             (vec![Directory { has_default_acl: true, ..mine(0o755, own) }], shared(0o770, Some(own))),
-            (vec![Directory { has_acl: true, ..mine(0o750, own) }], Access::ENCLOSED),
+            (vec![Directory { has_acl: true, ..mine(0o770, joined) }], shared(0o775, Some(joined))),
+            (vec![Directory { is_home: true, has_acl: true, ..mine(0o750, joined) }], Access::PRIVATE),
             (vec![mine(0o750, foreign)], Access::ENCLOSED),
             (vec![mine(0o755, own), mine(0o750, foreign)], Access::ENCLOSED),
         ];

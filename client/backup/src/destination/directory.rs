@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::fs::{Access, access};
@@ -23,8 +23,8 @@ pub(super) fn remove_temporaries(directory: &Path) {
     let _fails_unless_empty = fs::remove_dir(directory);
 }
 
-/// The first link, protected entry or unreadable directory at or below `path`. The path must not end with a slash,
-/// which would resolve a link.
+/// The first link, mount point, protected entry or unreadable directory at or below `path`. The path must not end with
+/// a slash, which would resolve a link.
 pub(super) fn deletion_obstacle(path: &Path) -> Option<String> {
     let found = |problem: &str| Some(format!("{} {problem}", path.display()));
     let inspect = || -> io::Result<Option<String>> {
@@ -37,8 +37,11 @@ pub(super) fn deletion_obstacle(path: &Path) -> Option<String> {
             // A file's mode does not prevent its deletion, but `chattr +i` does.
             return Ok(if writable == Err(Errno::PERM) { found("is write-protected") } else { None });
         }
+        if metadata.dev() != path.parent().unwrap_or(path).metadata()?.dev() {
+            return Ok(found("is a mount point"));
+        }
         // The mode shows the operator's intent even to root, whom it does not stop.
-        if metadata.permissions().mode() & 0o200 == 0 || writable.is_err_and(|error| error != Errno::NOENT) {
+        if metadata.mode() & 0o200 == 0 || writable.is_err_and(|error| error != Errno::NOENT) {
             return Ok(found("is write-protected"));
         }
         let entries = fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;

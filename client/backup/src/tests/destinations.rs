@@ -1,6 +1,6 @@
 //! Local directories, and the locations and settings that are refused. No test here sends a request.
 
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use super::*;
 
@@ -100,6 +100,10 @@ async fn backups_inherit_the_group_access_of_a_prepared_directory() {
         let (source, root) = (sample(), tempfile::tempdir().unwrap());
         let parent = root.path().join("prepared");
         std::fs::create_dir(&parent).unwrap();
+        // Another group than the user's own, if the user may assign one.
+        let own = rustix::process::getegid().as_raw();
+        let mut groups = rustix::process::getgroups().unwrap().into_iter().map(|group| group.as_raw()).chain([1]);
+        let group = groups.find(|&group| group != own && std::os::unix::fs::chown(&parent, None, Some(group)).is_ok());
         let within_umask = modes(root.path())[0];
         std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(prepared)).unwrap();
         for _ in 0..2 {
@@ -107,6 +111,8 @@ async fn backups_inherit_the_group_access_of_a_prepared_directory() {
         }
         let expected = [0o660, 0o770].map(|mode| mode & prepared & within_umask);
         assert_eq!(std::collections::BTreeSet::from_iter(modes(&parent)), expected.into(), "{prepared:o}");
+        let manifest = parent.join(below).join("000002/manifest.json");
+        assert_eq!(manifest.metadata().unwrap().gid(), group.unwrap_or(own));
     }
 }
 
