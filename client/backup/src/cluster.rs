@@ -62,16 +62,6 @@ pub trait Source: Clone + Send + Sync + 'static {
         self.await_range_deletions(keyspace)
     }
 
-    /// Like [`has_range_deletion_since`](Self::has_range_deletion_since), for the keys of one range.
-    fn has_range_deletion_in(
-        &self,
-        keyspace: Option<u32>,
-        _range: KeyRange,
-        timestamp: u64,
-    ) -> impl Future<Output = Result<bool>> + Send {
-        self.has_range_deletion_since(keyspace, timestamp)
-    }
-
     /// Whether a range deletion, which no hold prevents, may have removed versions since `timestamp`.
     fn has_range_deletion_since(
         &self,

@@ -87,12 +87,7 @@ impl Source for LiveCluster {
     }
 
     async fn await_running_range_deletions(&self, keyspace: Option<u32>) -> Result<()> {
-        Ok(self.client.in_keyspace_id(keyspace).await_range_deletions_in(client::KeyRange::default()).await?)
-    }
-
-    async fn has_range_deletion_in(&self, keyspace: Option<u32>, range: KeyRange, timestamp: u64) -> Result<bool> {
-        let range = client::KeyRange { start: range.start, end: range.end };
-        Ok(self.client.in_keyspace_id(keyspace).has_range_deletion_in(range, timestamp).await?)
+        Ok(self.client.in_keyspace_id(keyspace).await_running_range_deletions().await?)
     }
 
     async fn has_range_deletion_since(&self, keyspace: Option<u32>, timestamp: u64) -> Result<bool> {

@@ -137,6 +137,8 @@ impl RangeDeletionAnnouncer {
                 Err(error) => return Err(error),
             }
         }
+        warn!(scheduler.connection.logger(), "a range deletion counts for all backups and exports of its keyspace";
+            "cause" => "the scheduler's record of ranges is full or contended", "keyspace" => keyspace);
         // An unmarked summary covers the whole keyspace, cannot conflict, and needs no space for entries.
         let (_, window_end) = self.window().await?;
         scheduler.etcd_raise(range_deletion_key(keyspace), range_deletion_value(window_end)).await

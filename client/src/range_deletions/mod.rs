@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::Result;
 use client_core::budget::Reason;
-use kv_types::timestamp::physical;
+use kv_types::timestamp::timestamp;
 use proto::keyspace::Mode;
 use proto::{RANGE_DELETION_PREFIX, range_deletion_key};
 use tokio::sync::Mutex;
@@ -55,13 +55,22 @@ impl Client {
         self.await_end(Record::summary).await
     }
 
-    /// Like [`await_range_deletions`](Self::await_range_deletions), but waits only while deletions run in `range`.
+    /// Like [`await_range_deletions`](Self::await_range_deletions), but ignores deletions outside `range`.
     ///
     /// # Errors
     /// Those of [`await_range_deletions`](Self::await_range_deletions).
     pub async fn await_range_deletions_in(&self, range: KeyRange) -> Result<()> {
         let range = self.on_the_wire(range);
-        self.await_end(|record| record.until_in(&range)).await
+        self.await_end(|record| record.quiet_from(&range, timestamp(WINDOW_MS, 0))).await
+    }
+
+    /// Like [`await_range_deletions`](Self::await_range_deletions), but does not wait to see whether more follow. It
+    /// suits a reader that starts again if they do.
+    ///
+    /// # Errors
+    /// Those of [`await_range_deletions`](Self::await_range_deletions).
+    pub async fn await_running_range_deletions(&self) -> Result<()> {
+        self.await_end(|record| record.quiet_from(&KeyRange::default(), timestamp(PAUSE_MS, 0))).await
     }
 
     /// Whether a range deletion in this client's keyspace may have removed versions of the snapshot at `ts`. If not,
@@ -74,7 +83,7 @@ impl Client {
     }
 
     /// Like [`has_range_deletion_since`](Self::has_range_deletion_since), for the reads in `range`. The cluster keeps
-    /// only its last 32 deletions exactly, so an unrelated earlier one may count; a
+    /// only its last 32 deletions exactly, one for each region, so an unrelated earlier one may count; a
     /// [watch](Self::watch_range_deletions) avoids that.
     ///
     /// # Errors
@@ -111,7 +120,7 @@ impl Client {
         let deadline = Instant::now() + MAX_WAIT;
         while Instant::now() < deadline {
             let until = end_of(&self.deletion_record().await?);
-            if until == 0 || physical(until) + PAUSE_MS < physical(self.transactions().snapshot().await?.ts()) {
+            if until == 0 || until < self.transactions().snapshot().await?.ts() {
                 break;
             }
             sleep(POLL_INTERVAL).await;
@@ -152,7 +161,8 @@ pub struct RangeDeletionWatch {
 }
 
 impl RangeDeletionWatch {
-    /// Whether a deletion may have removed versions of the snapshot. If not, all finished reads were complete.
+    /// Whether a deletion may have removed versions of the snapshot in the range. One elsewhere does not count, even if
+    /// it removes the commit record that a lock in the range needs: that write is then lost to every reader.
     ///
     /// # Errors
     /// Those of [`Client::await_range_deletions`].

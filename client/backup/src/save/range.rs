@@ -70,7 +70,7 @@ impl<S: Source> Run<S> {
             // The etcd keys are saved in one part, so that all of them are from one revision.
             if let Some(row) = rows.first().filter(|_| dataset.kind != Kind::Etcd && part.is_due()) {
                 let key = Bytes::copy_from_slice(&row.entry().key);
-                self.check_snapshot(dataset, &part.start, &key).await?;
+                self.check_snapshot(dataset).await?;
                 checkpoints.push(part.finish(key.clone()).await?);
                 part = Part::new(&self, dataset, key);
             }
@@ -82,18 +82,18 @@ impl<S: Source> Run<S> {
             self.work.observer.advance(0, scanned);
             self.limiter.take(scanned).await;
         }
-        self.check_snapshot(dataset, &part.start, &range.end).await?;
+        self.check_snapshot(dataset).await?;
         checkpoints.push(part.finish(range.end).await?);
         self.work.observer.advance(1, 0);
         Ok(checkpoints)
     }
 
-    /// Fails if a range deletion may have torn the scan of `[start, end)`. It precedes every checkpoint.
-    async fn check_snapshot(&self, dataset: Dataset, start: &Bytes, end: &Bytes) -> Result<()> {
-        let range = KeyRange { start: start.clone(), end: end.clone() };
+    /// Fails if a range deletion may have torn the scans so far. It precedes every checkpoint. The whole keyspace
+    /// counts, because a lock in this range may need a commit record in one that is already saved.
+    async fn check_snapshot(&self, dataset: Dataset) -> Result<()> {
         let is_torn = dataset.kind == Kind::Transactional
             && !self.allows_range_deletions
-            && retried(|| self.source.has_range_deletion_in(dataset.keyspace, range.clone(), self.timestamp)).await?;
+            && retried(|| self.source.has_range_deletion_since(dataset.keyspace, self.timestamp)).await?;
         if is_torn { Err(Error::RangeDeleted) } else { Ok(()) }
     }
 }

@@ -6,6 +6,9 @@
 //! A summary that is written together with the entries starts with `+`. Readers of a00e504a parse that as a sign. Its
 //! stores replace any value that sorts before theirs, and so always remove the mark. An unmarked summary, or one
 //! without readable entries, stands for a deletion of everything.
+//!
+//! Such a replacement can lower the summary by as long as its request was delayed, until the next announcement. Only a
+//! reader that lacks the entries is affected.
 
 #[cfg(test)]
 mod tests;
@@ -112,13 +115,14 @@ impl Record {
 
     /// The end of the last window that was announced, even if its deletion ended earlier.
     pub(super) fn summary(&self) -> u64 {
-        self.summary.max(self.until_in(&KeyRange::default()))
+        self.entries.iter().map(|entry| entry.until).fold(self.summary.max(self.floor), u64::max)
     }
 
-    /// The timestamp before which all deletions in `range` take effect; 0 if there are none.
-    pub(super) fn until_in(&self, range: &KeyRange) -> u64 {
-        let overlapping = self.entries.iter().filter(|entry| entry.deletion.overlaps(range));
-        overlapping.map(|entry| entry.until).fold(self.floor, u64::max)
+    /// When `pause` has passed since the last deletion in `range`; 0 if there is none. It only tells a reader when to
+    /// start, and so ignores merged entries, which may be unrelated.
+    pub(super) fn quiet_from(&self, range: &KeyRange, pause: u64) -> u64 {
+        let related = self.entries.iter().filter(|entry| entry.deletion.id != MERGED && entry.deletion.overlaps(range));
+        related.map(|entry| entry.until.saturating_add(pause)).fold(self.floor, u64::max)
     }
 
     /// Records that a deletion takes effect before `until`, in place of its earlier entry.

@@ -61,8 +61,9 @@ fn a_deletion_tears_only_snapshots_of_its_keys_and_timestamps() {
     for (start, end) in [("", "b/"), ("b0", "")] {
         let beside = KeyRange { start: start.into(), end: end.into() };
         assert!(!scheduler.tears(&beside, 100));
-        assert_eq!(scheduler.record().until_in(&beside), 0);
+        assert_eq!(scheduler.record().quiet_from(&beside, 10), 0);
     }
+    assert_eq!(scheduler.record().quiet_from(&under("b"), 10), after - 1 + 10);
 }
 
 #[test]
@@ -78,6 +79,7 @@ fn many_deletions_on_both_sides_leave_a_range_alone() {
         assert!(!follower.update(&scheduler.record()) && !scheduler.tears(&under("user"), ts), "{number}");
     }
     assert!(scheduler.tears(&under("table/150"), ts));
+    assert!(scheduler.record().quiet_from(&under("table/150"), 0) < ts);
 }
 
 #[test]

@@ -60,6 +60,8 @@ const MIN_TTL: i64 = 2;
 const MAX_LEASES: usize = 100_000;
 /// The revisions that automatic compaction keeps, unless they are large.
 const KEPT_REVISIONS: i64 = 10_000;
+/// Those that it keeps when many revisions fill the memory, as those of range deletions can. Paged reads need them.
+const RECENT_REVISIONS: i64 = 512;
 
 /// The keys and leases. Times are milliseconds of a monotonic clock.
 pub struct Etcd<E> {
@@ -200,7 +202,9 @@ impl<E: Engine> Etcd<E> {
     fn forget_old_revisions(&mut self) -> Result<()> {
         let (revision, compacted) = (self.revision(), self.history.compacted());
         if self.history.sizes().past > MAX_BYTES / 2 {
-            return self.compact_to(revision);
+            // If the kept revisions are the large ones, the next call removes them too.
+            let kept = if revision - compacted > 2 * RECENT_REVISIONS { RECENT_REVISIONS } else { 0 };
+            return self.compact_to(revision - kept);
         }
         if revision - compacted > 2 * KEPT_REVISIONS {
             return self.compact_to(revision - KEPT_REVISIONS);

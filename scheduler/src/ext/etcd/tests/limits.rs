@@ -31,6 +31,16 @@ fn old_revisions_go_by_themselves() {
 }
 
 #[test]
+fn records_of_range_deletions_leave_the_recent_history() {
+    let (mut etcd, record) = (new(), put(&format!("{RANGE_DELETION_PREFIX}ranges/v1"), &"v".repeat(19 << 10)));
+    for _ in 0..2000 {
+        etcd.put(&record).unwrap();
+        etcd.range(&RangeRequest { revision: (etcd.revision() - 500).max(1), ..prefix("k") }).unwrap();
+    }
+    assert!(etcd.bytes().1 <= MAX_BYTES / 2, "{:?}", etcd.bytes());
+}
+
+#[test]
 fn large_keys_are_refused_when_there_are_too_many_and_deleting_helps() {
     let mut etcd = new();
     let value = "v".repeat(MAX_REQUEST_BYTES - 100);
