@@ -65,13 +65,17 @@ must_not_depend server scheduler
 if grep -rnE '\bctl::' server/src --exclude=ctl.rs --exclude-dir=ctl --exclude-dir=compat; then
   die "the store must not call the admin tool, as it does above; use the crate client"
 fi
-must_not_depend client axum clap rcgen tinykv-listener
+must_not_depend client clap rcgen tinykv-listener
 features=$(cargo tree -p client -e normal --prefix none --format '{p} ,{f},')
-if grep -E ',(server|router|grpc|grpc-server),' <<<"$features"; then
-  die "client must not enable the features listed above"
+for wanted in 'proto .*,grpc-server,' 'tonic .*,default,'; do
+  grep -q "^$wanted" <<<"$features" || die "released gRPC servers need client to enable this by default: $wanted"
+done
+features=$(cargo tree -p client --no-default-features -e normal --prefix none --format '{p} ,{f},')
+if grep -E '^axum |,(server|router|grpc|grpc-server),' <<<"$features"; then
+  die "without its default features, client must not enable the server code listed above"
 fi
 # Every other build unifies the client's features with the servers'.
-cargo check --quiet --profile quick -p client
+cargo check --quiet --profile quick -p client --no-default-features
 users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut -d' ' -f1 | xargs)
 [[ $users == "rustflags librocksdb-sys" ]] || die "only librocksdb-sys may use the patched crate rustflags, but cargo lists: $users"
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
