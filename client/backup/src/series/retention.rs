@@ -111,7 +111,9 @@ fn last_of_periods(backups: &[Dated], count: u32, period: fn(u64) -> u64) -> Vec
     let periods: BTreeSet<u64> = backups.iter().map(|backup| period(backup.seconds)).collect();
     let newest: BTreeSet<u64> = periods.into_iter().rev().take(count as usize).collect();
     let mut chosen = Vec::from_iter(backups.first().copied().filter(|_| newest.len() < count as usize));
-    for (rank, run) in backups.chunk_by(|one, next| period(one.seconds) == period(next.seconds)).rev().enumerate() {
+    let continues =
+        |one: &Dated, next: &Dated| one.seconds <= next.seconds && period(one.seconds) == period(next.seconds);
+    for (rank, run) in backups.chunk_by(continues).rev().enumerate() {
         // The two conditions differ only after a clock has gone back.
         if rank < count as usize || newest.contains(&period(run[0].seconds)) {
             chosen.extend(run.last());

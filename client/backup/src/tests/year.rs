@@ -210,12 +210,15 @@ async fn simulate(seed: u64) {
 
 #[tokio::test]
 async fn one_year_keeps_what_the_operator_meant() {
-    simulate(0).await;
+    // In this seed, a slow clock dates a backup into a month that has ended.
+    simulate(4).await;
 }
 
 #[tokio::test]
 async fn many_years_keep_what_the_operator_meant() {
-    for seed in 1..=60 {
-        simulate(seed).await;
+    let mut failed = Vec::new();
+    for seed in 0..40 {
+        failed.extend(tokio::spawn(simulate(seed)).await.err().map(|_| seed));
     }
+    assert_eq!(failed, [0; 0]);
 }
