@@ -29,19 +29,19 @@ enum Evidence {
     Foreign,
     /// It is valid as escaped text, but has an escape that no export writes, or is JSON that decoding would break.
     Needless,
-    /// It is a Windows path as it stands, alone or in JSON.
-    Path,
-    /// It resembles another program's notation, but is a single byte, or is JSON once decoded.
+    /// It reads well as it stands: as JSON, a Windows path or another program's notation.
+    Readable,
+    /// It is a single escaped byte, which a `bytea` seldom is.
     Byte,
-    /// It reads better decoded, as `C:\\Users`, `{"a":"1\\n2"}` and `caf\xe9` do, but a person may write that too.
-    Likely,
+    /// It is JSON only once decoded.
+    Document,
     /// An export and a person could both have written it.
     Either,
 }
 
 fn evidence(text: &str) -> Evidence {
     let Some(bytes) = unescape(text) else { return Evidence::Text };
-    let (mut has_printable, mut has_binary, mut has_name) = (false, false, false);
+    let (mut has_printable, mut has_binary) = (false, false);
     for part in text.split("\\\\") {
         let mut follows_escape = false;
         for rest in part.split("\\x").skip(1) {
@@ -49,36 +49,23 @@ fn evidence(text: &str) -> Evidence {
             has_printable |= (b' '..=b'~').contains(&byte);
             // One high byte is not enough: `\x86` is a common directory name.
             has_binary |= byte.is_ascii_control() || follows_escape;
-            has_name |= byte == 0x86 || rest[2..].starts_with(char::is_alphanumeric);
             follows_escape = rest.len() == 2;
         }
     }
     let becomes_json = || text.starts_with(['{', '[']) && is_json(&bytes);
+    let is_path = || has_drive(text) || text.strip_prefix(r"\\").is_some_and(starts_name);
     match (has_printable, has_binary) {
-        (false, false) if is_json(text.as_bytes()) => json_evidence(text, &bytes),
-        (false, false) if has_drive(text, r"\") || text.strip_prefix(r"\\").is_some_and(starts_name) => Evidence::Path,
-        (false, false) if !text.replace(r"\\", "").contains('\\') => Evidence::Likely,
-        (false, false) if has_name || (bytes.len() > 1 && is_foreign_notation(text)) => Evidence::Either,
-        (false, false) => Evidence::Likely,
+        (false, false) if is_json(text.as_bytes()) && !is_json(&bytes) => Evidence::Needless,
+        (false, false) if is_json(text.as_bytes()) => Evidence::Readable,
+        (false, false) if becomes_json() => Evidence::Document,
+        (false, false) if is_path() || is_foreign_notation(text) => Evidence::Readable,
+        (false, false) => Evidence::Either,
         (true, _) if text != spelling::cell(&bytes) => Evidence::Needless,
-        _ if is_foreign_notation(text) && (bytes.len() == 1 || becomes_json()) => Evidence::Byte,
+        _ if bytes.len() == 1 => Evidence::Byte,
+        _ if is_foreign_notation(text) && becomes_json() => Evidence::Document,
         _ if is_foreign_notation(text) => Evidence::Foreign,
         (true, _) => Evidence::Protected,
         (false, true) => Evidence::Binary,
-    }
-}
-
-/// For a field that is JSON as it stands.
-fn json_evidence(text: &str, decoded: &[u8]) -> Evidence {
-    if !is_json(decoded) {
-        Evidence::Needless
-    } else if has_drive(text, r"\\") || text.split(r#""\\\\"#).skip(1).any(starts_name) {
-        Evidence::Path
-    } else if [r"\\n", r"\\u", r"\\/", r"\\\\"].iter().any(|escape| text.contains(escape)) {
-        Evidence::Likely
-    } else {
-        // `src\\test` is as likely as an escaped tab.
-        Evidence::Either
     }
 }
 
@@ -86,12 +73,12 @@ fn starts_name(text: &str) -> bool {
     text.starts_with(|c| c != '\\')
 }
 
-/// Whether `text` has a drive letter, a colon and exactly one `separator`.
-pub fn has_drive(text: &str, separator: &str) -> bool {
+/// Whether `text` has a drive letter, a colon and exactly one backslash.
+pub fn has_drive(text: &str) -> bool {
     text.match_indices(':').any(|(colon, _)| {
         let before = text[..colon].strip_suffix(|c: char| c.is_ascii_alphabetic());
         before.is_some_and(|before| !before.ends_with(char::is_alphanumeric))
-            && text[colon + 1..].strip_prefix(separator).is_some_and(starts_name)
+            && text[colon + 1..].strip_prefix('\\').is_some_and(starts_name)
     })
 }
 
@@ -127,27 +114,30 @@ pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Resu
             first[evidence(text) as usize].get_or_insert_with(|| (row.line, excerpt(text)));
         }
     }
-    let [plain, protected, binary, foreign, needless, path, byte, likely, either] =
+    let [plain, protected, binary, foreign, needless, readable, byte, document, either] =
         first.each_ref().map(Option::as_ref);
     if let Some((line, text)) = plain {
-        let Some((other_line, escaped)) = protected.or(binary).or(foreign).or(byte) else {
+        let Some((other_line, escaped)) = protected.or(binary).or(foreign).or(byte).or(document) else {
             return Ok(Backslashes::Literal);
         };
         let reason = format!("{text} is not escaped, but {escaped} on line {other_line} seems to be");
         return Err(source.error(*line, format!("{reason}; {REMEDY}")));
     }
-    // Weak evidence yields to any field that reads well as it stands. Strong evidence does so only to a path, and not
-    // in the form of an export.
-    let is_export = syntax.origin == Origin::LikeExport;
-    let strong = protected.or(binary).filter(|_| is_export || path.is_none());
-    let weak = byte.or(likely.filter(|_| is_export)).filter(|_| path.or(foreign).is_none());
+    // Outside the form of an export, evidence yields to a field that reads well as it stands. A single byte yields to
+    // any other field.
+    let strong = if syntax.origin == Origin::LikeExport {
+        protected.or(binary).or(document)
+    } else {
+        protected.or(binary.or(document).filter(|_| foreign.is_none())).filter(|_| readable.is_none())
+    };
+    let weak = byte.filter(|_| readable.or(foreign).or(either).is_none());
     if let (Some((line, text)), None) = (strong.or(weak), needless) {
         notes.push(format!(
             "line {line}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text"
         ));
         return Ok(Backslashes::Escapes);
     }
-    match needless.or([protected, binary, foreign, path, byte, likely, either].into_iter().flatten().min()) {
+    match needless.or([protected, binary, foreign, readable, byte, document, either].into_iter().flatten().min()) {
         Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {REMEDY}"))),
         None => Ok(Backslashes::Literal),
     }

@@ -25,7 +25,7 @@ pub fn decode(text: &str) -> Option<Bytes> {
 }
 
 /// Whether the first object is a response, or a pair with etcd's revisions that is still in base64.
-pub fn detect(source: &Source, options: &ReadOptions) -> bool {
+pub fn detect(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> bool {
     let is_renamed = |flag: &Option<String>, name: &str| flag.as_ref().is_some_and(|other| other != name);
     if is_renamed(&options.key_column, "key") || is_renamed(&options.value_column, "value") {
         return false;
@@ -40,7 +40,18 @@ pub fn detect(source: &Source, options: &ReadOptions) -> bool {
         Some(value) => value.as_str().and_then(decode).is_some(),
     };
     if has("key") {
-        return has("create_revision") && has("mod_revision") && is_base64("key") && is_base64("value");
+        if !(has("create_revision") && has("mod_revision") && is_base64("key") && is_base64("value")) {
+            return false;
+        }
+        // jq may have decoded the pairs already, and `/app/env` is valid base64 too.
+        let [key, value] = ["key", "value"].map(|name| fields.get(name).and_then(Value::as_str).unwrap_or_default());
+        let is_encoded = key.ends_with('=')
+            || value.ends_with('=')
+            || decode(key).is_some_and(|key| std::str::from_utf8(&key).is_ok());
+        if !is_encoded {
+            notes.push(format!("is read as text; pass --format etcd if {} is base64", excerpt(key)));
+        }
+        return is_encoded;
     }
     (has("header") || has("kvs")) && fields.keys().all(|name| RESPONSE_FIELDS.contains(&name.as_str()))
 }
@@ -60,8 +71,8 @@ pub fn flatten(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) 
         refused(&format!("{error}, after {}; {remedy}", pair_count(found.pairs)))
     })?;
     source.check_unchanged()?;
-    if found.pairs > 0 && !found.has_values && options.nulls != Some(Nulls::Empty) {
-        return Err(refused("no key has a value; run etcdctl without --keys-only, or pass --nulls empty"));
+    if (found.has_only_keys || (found.pairs > 0 && found.values == 0)) && options.nulls != Some(Nulls::Empty) {
+        return Err(refused("a response has no values; run etcdctl without --keys-only, or pass --nulls empty"));
     }
     if options.format.is_none() {
         notes.push("is read as etcdctl's JSON, with keys and values in base64; --format overrides that".to_owned());
@@ -107,7 +118,9 @@ impl<'de> Visitor<'de> for Head<'_> {
 struct Found {
     pairs: u64,
     leases: u64,
-    has_values: bool,
+    values: u64,
+    /// Whether some response has keys, but no value.
+    has_only_keys: bool,
     /// Whether a limit cut the last response short. Earlier ones are pages.
     has_more: bool,
 }
@@ -157,6 +170,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
         // etcd's HTTP gateway writes numbers as strings.
         let is_set = |number: Value| !number.is_null() && number != 0 && number != "0";
         let (mut key, mut value, mut pair_field) = (None::<String>, None::<String>, None);
+        let values_before = self.found.values;
         let (mut has_more, mut has_count, pairs_before) = (false, false, self.found.pairs);
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
@@ -175,7 +189,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
         match (key, pair_field) {
             (Some(key), _) => {
                 self.found.pairs += 1;
-                self.found.has_values |= value.is_some();
+                self.found.values += u64::from(value.is_some());
                 // etcd omits an empty value.
                 writeln!(self.out, "{}", json!({"key": key, "value": value.unwrap_or_default()})).map_err(|error| {
                     self.failure = Some(error);
@@ -187,6 +201,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
                 Err(A::Error::custom("the response only counts its keys (--count-only)"))
             }
             (None, None) => {
+                self.found.has_only_keys |= self.found.pairs > pairs_before && self.found.values == values_before;
                 self.found.has_more = has_more;
                 Ok(())
             }

@@ -291,16 +291,11 @@ impl Sample {
         }
         let index = self.rows.iter().position(|row| row.width() > 1 && !row.resembles_comment()).unwrap_or(0);
         let header = &self.rows[index];
-        let has_number = |row: &Record| row.fields.iter().any(|field| field.trim().parse::<f64>().is_ok());
-        // Names stand out from numbers below them, and a title is often set off by an empty row.
-        let stands_out = |title: &Record| {
-            let is_set_off = !title.resembles_comment() && header.line > title.line + 1;
-            let below = &self.rows[index + 1..];
-            !has_number(header) && (is_set_off || (!below.is_empty() && below.iter().all(has_number)))
-        };
-        // If a row such as `id,` or `# id,name` is the header, then the row below it is a pair.
+        let is_title = |row: &Record| !row.resembles_comment() && header.line > row.line + 1;
+        // If a row such as `id,` or `# id,name` is the header, then the row below it is a pair. An empty row
+        // between them sets off a title.
         match self.rows[..index].iter().rfind(|row| row.fields.len() > 1) {
-            Some(row) if !has_names && !has_usual_names(header) && !stands_out(row) => {
+            Some(row) if !has_names && !has_usual_names(header) && !is_title(row) => {
                 let (line, above) = (header.line, header.line - 1);
                 let remedy = format!(
                     "pass --skip-lines {above} with --header if line {line} is, or with --no-header if line {line} is \

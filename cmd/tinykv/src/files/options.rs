@@ -76,7 +76,7 @@ impl ReadOptions {
             ("--trim", self.trim, is_table),
             ("--quotes", self.quotes, is_csv),
             ("--no-quotes", self.no_quotes, is_table),
-            ("--nulls", self.nulls.is_some(), !is_csv),
+            ("--nulls", self.nulls.is_some(), !is_csv && (format != Etcd || self.nulls == Some(Nulls::Empty))),
             ("--no-bytea", self.no_bytea, format == Postgres),
             ("--backslashes", self.backslashes.is_some(), is_csv || format == Jsonl),
             ("--key-column", self.key_column.is_some(), format != Etcd),

@@ -26,9 +26,9 @@ pub struct Survey {
     marker: Example,
     /// An escape that no export has, such as `\n`.
     escape: Example,
-    /// A Windows path, a field in CSV quotes, or JSON that decoding would break.
+    /// A Windows path, a field in quotes, JSON that decoding would break, or an escape that `COPY TO` never writes.
     plain: Example,
-    /// Whether a backslash is doubled other than at the start of a field, where `\\server` has two anyway.
+    /// Whether a backslash is doubled within a word, unlike those of `\\server`.
     has_doubled: bool,
 }
 
@@ -48,7 +48,8 @@ impl Survey {
             if text.trim().is_empty() || (text.starts_with('#') && (!has_tab || options.comments)) {
                 continue;
             }
-            if !has_tab {
+            // A program that quotes the very first field writes CSV.
+            if !has_tab || (!has_rows && text.split('\t').next().is_some_and(is_quoted)) {
                 return None;
             }
             has_rows = true;
@@ -67,15 +68,21 @@ impl Survey {
         }
         for rest in field.split(r"\\").flat_map(|part| part.split('\\').skip(1)) {
             match rest.bytes().next()? {
-                b'b' | b'f' | b'n' | b'r' | b't' | b'v' | b'0'..=b'7' => _ = self.escape.get_or_insert_with(example),
-                b'x' => {}
+                b'b' | b'f' | b'n' | b'r' | b't' | b'v' => _ = self.escape.get_or_insert_with(example),
+                b'0'..=b'7' => {
+                    self.escape.get_or_insert_with(example);
+                    self.plain.get_or_insert_with(example);
+                }
+                b'x' => _ = self.plain.get_or_insert_with(example),
                 _ => return None,
             }
         }
-        self.has_doubled |= field.trim_start_matches('\\').contains(r"\\");
-        let quoted = field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        if quoted.is_some_and(|text| text.contains("\"\"") || text.contains('\\'))
-            || has_drive(field, r"\")
+        self.has_doubled |= field.match_indices(r"\\").any(|(start, _)| {
+            field[..start].ends_with(|c: char| c.is_alphanumeric() || c == ':')
+                && field[start + 2..].starts_with(char::is_alphanumeric)
+        });
+        if is_quoted(field)
+            || has_drive(field)
             || (field.contains('\\') && is_json(field.as_bytes()) && !is_json(&unescape(field)?))
         {
             self.plain.get_or_insert_with(example);
@@ -86,22 +93,29 @@ impl Survey {
     /// Whether to read the file as PostgreSQL's. Fails if the evidence contradicts itself.
     pub fn decide(&self, source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> Result<bool> {
         let literal = "--backslashes literal";
-        if let (Some((line, marker)), Some((other, plain))) = (&self.marker, &self.plain) {
+        let marker = self.marker.as_ref().filter(|_| options.format.is_none());
+        if let (Some((line, marker)), Some((other, plain))) = (marker, &self.plain) {
             let reason = format!("{marker} seems to be escaped, but {plain} on line {other} does not");
             return Err(source.error(*line, format!("{reason}; {REMEDY}, or else {literal}")));
         }
         let is_escaped = self.has_doubled && self.plain.is_none() && options.format.is_none();
-        if let Some((line, text)) = self.marker.as_ref().or(self.escape.as_ref().filter(|_| is_escaped)) {
+        if let Some((line, text)) = marker.or(self.escape.as_ref().filter(|_| is_escaped)) {
             notes.push(format!(
                 "line {line}: reading PostgreSQL's text format because of {text}; {literal} reads plain text"
             ));
             return Ok(true);
         }
-        if let Some((line, text)) = &self.escape {
+        if let Some((line, text)) =
+            self.escape.as_ref().or(self.marker.as_ref().filter(|(_, text)| *text == excerpt(NULL)))
+        {
             notes.push(format!("line {line}: keeping the backslashes in {text} and elsewhere as text; {REMEDY}"));
         }
         Ok(false)
     }
+}
+
+fn is_quoted(field: &str) -> bool {
+    field.strip_prefix('"').is_some_and(|rest| rest.ends_with('"'))
 }
 
 /// Whether a line is the marker that ends the data.

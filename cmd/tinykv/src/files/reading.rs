@@ -28,7 +28,7 @@ impl Reading {
                 None => return only(format),
             },
             // This reads no whole line, and an export has none of etcd's fields.
-            None if etcd::detect(source, options) => return only(InputFormat::Etcd),
+            None if etcd::detect(source, options, notes) => return only(InputFormat::Etcd),
             None => guess_format(source, options).map(|guess| (Format::of(&source.name).unwrap_or(guess), guess))?,
         };
         let export = export_syntax(source, guessed, options)?;

@@ -69,7 +69,7 @@ impl Record {
 
     /// Whether it spans lines that are tab-separated rows themselves, as the lines between two stray quotes do.
     fn could_be_rows(&self) -> bool {
-        let is_row = |line: &str| line.split('\t').count() >= self.fields.len().max(2) && !line.starts_with('\t');
+        let is_row = |line: &str| line.contains('\t') && !line.starts_with('\t');
         self.multiline_column().is_some() && {
             let quote = |column| if self.quoted.contains(&column) { "\"" } else { "" };
             let fields = self.fields.iter().enumerate().map(|(column, field)| format!("{0}{field}{0}", quote(column)));

@@ -164,6 +164,8 @@ impl Syntax {
             let remedy = "pass --no-quotes to keep them, or --quotes to remove them";
             return Err(format!("the quotes of {field} may be text in a tab-separated file; {remedy}"));
         }
+        let multiline = record.multiline_column().filter(|_| delimiter == '\t' && !self.options.quotes);
+        let unquoted_field = unquoted_field.or_else(|| Some(excerpt(&format!("\"{}\"", record.fields[multiline?]))));
         let mut take = |column: usize| record.fields.get_mut(column).map(std::mem::take).unwrap_or_default();
         let (key, value, expiry) = (take(layout.key), take(layout.value), layout.expiry.map(take).unwrap_or_default());
         let row = Row { line: record.line, key, value, expiry, unquoted_field, ..Row::default() };
@@ -171,12 +173,13 @@ impl Syntax {
     }
 }
 
-/// Whether a CSV writer would quote the record so: all but its numbers, or the fields that a spreadsheet quotes.
+/// Whether a CSV writer would quote the record so: its key and all other text, or what a spreadsheet quotes.
 fn has_usual_quotes(layout: &Layout, record: &Record) -> bool {
     let pair = [layout.key, layout.value].map(|column| (record.quoted.contains(&column), &record.fields[column]));
     let is_special = |field: &str| field.is_empty() || field.contains([',', ';']) || field.trim() != field;
+    let [(has_quoted_key, _), (has_quoted_value, value)] = pair;
     record.multiline_column().is_none()
-        && (pair.iter().all(|(is_quoted, field)| *is_quoted || field.is_empty() || field.parse::<f64>().is_ok())
+        && ((has_quoted_key && (has_quoted_value || value.is_empty() || value.parse::<f64>().is_ok()))
             || pair.iter().all(|(is_quoted, field)| !is_quoted || is_special(field) || field.starts_with('#')))
 }
 

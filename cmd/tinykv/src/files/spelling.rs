@@ -66,6 +66,8 @@ impl Spelling {
         [spell(&entry.key), spell(&entry.value)]
     }
 
+    /// The line without a mark.
+    #[cfg(test)]
     pub fn line(self, entry: &Entry) -> String {
         let [key, value] = self.fields(entry);
         self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES)

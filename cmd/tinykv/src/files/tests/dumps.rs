@@ -51,10 +51,10 @@ fn a_column_is_bytea_only_if_all_its_fields_are() {
 
 #[test]
 fn text_that_only_may_be_postgres_is_not_decoded_and_names_the_flag() {
-    for value in [r"two\nlines", r"C:\temp\new", r"\\nas\backup", r#"{"a":"1\n2\\3"}"#] {
+    for value in [r"two\nlines", r"C:\temp\new", r"copy \\nas\backup", r"s/(a)/\1\\/", r#"{"a":"1\n2\\3"}"#] {
         assert_eq!(read_with_note("a.tsv", &format!("a\t{value}\n"), "--format postgres"), [entry("a", value)]);
     }
-    for content in ["a\tC:\\\\Users\n", "a\t\"quoted\" x\n", "a\t\\N\nb\tC:\\temp\n"] {
+    for content in ["1\t\"hello\"\n", "a\tC:\\\\Users\n", "a\t\"quoted\" x\n", "a\t\\N\nb\tC:\\temp\n"] {
         assert_refused("a.tsv", content, 1, &["--format postgres"]);
     }
     assert_eq!(read("- --backslashes literal", "a\t\\N\n"), [entry("a", r"\N")]);
@@ -84,8 +84,10 @@ fn an_incomplete_etcd_dump_is_reported() {
     assert_eq!((pages.summary.pairs, pages.notes), (8, vec![]));
 
     let (keys_only, damaged) = (r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#, ETCD.replace("AP8K", "AP8"));
+    let second_page = format!("{ETCD}{keys_only}");
     let cases = [
         (&ETCD[..ETCD.len() - 5], "the whole output"),
+        (second_page.as_str(), "--nulls empty"),
         (keys_only, "--nulls empty"),
         (r#"{"header":{},"count":4}"#, "--count-only"),
         (r#"{"kvs":[{"value":"YQ=="}]}"#, "no key"),
@@ -101,7 +103,7 @@ fn an_incomplete_etcd_dump_is_reported() {
 #[test]
 fn other_json_lines_are_not_taken_for_base64() {
     let line = r#"{"key":"name","create_revision":2,"mod_revision":2,"value":"Anna"}"#;
-    assert_eq!(read("- --format jsonl", line), [entry("name", "Anna")]);
+    assert_eq!(read_with_note("-", line, "--format etcd"), [entry("name", "Anna")]);
     assert_eq!(read("-", line.replace("Anna", "Ada")), [entry("name", "Ada")]);
     assert_eq!(read("-", r#"{"header":{},"key":"name","value":"Anna"}"#), [entry("name", "Anna")]);
 }

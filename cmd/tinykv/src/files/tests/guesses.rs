@@ -52,11 +52,13 @@ fn sorted_keys_do_not_make_another_notation_an_escape() {
 }
 
 #[test]
-fn a_windows_path_is_not_decoded_for_the_sake_of_another_field() {
+fn readable_text_is_not_decoded_for_the_sake_of_another_field() {
     assert_refused("a.csv", "key,value\nb,\\x40home\na,\\\\server\n", 2, &BACKSLASH_FLAGS);
     assert_refused("a.csv", "key,value\na,\\x01\nb,D:\\x86\n", 2, &BACKSLASH_FLAGS);
     assert_refused("a.csv", "key,value\nb,C:\\\\Users\na,1\n", 2, &BACKSLASH_FLAGS);
-    for json in [r#"{"p":"C:\\new"}"#, r#"{"p":"\\\\nas\\new"}"#, r#"{"p":"src\\test"}"#] {
+    assert_refused("a.csv", "a,\\x01\nb,\\xdeadbeef\n", 1, &BACKSLASH_FLAGS);
+    assert_refused("a.csv", "b,GET /\\x16\\x03\na,\\x00ff12\n", 1, &BACKSLASH_FLAGS);
+    for json in [r#"{"user":"CORP\\nancy"}"#, r#"{"p":"C:\\new"}"#, r#"{"p":"\\\\nas\\new"}"#, r#"{"p":"src\\test"}"#] {
         let line = format!("{{\"key\":\"a\",\"value\":{}}}\n", serde_json::Value::from(json));
         assert_refused("-", &line, 1, &BACKSLASH_FLAGS);
     }
@@ -130,6 +132,7 @@ fn the_first_pair_is_not_taken_for_the_header() {
 
 #[test]
 fn quotes_in_a_tab_separated_file_may_be_text() {
+    assert_refused("a.tsv", "key\tvalue\tnote\na\t1\t\"\nb\t2\nc\t3\t\"\n", 2, &["--no-quotes"]);
     let ditto_marks = "key\tvalue\na\t\"\nb\t1\nc\t\"\nd\t2\n";
     assert_refused("a.tsv", ditto_marks, 2, &["--no-quotes", "--quotes"]);
     assert_eq!(read("a.tsv --no-quotes", ditto_marks).len(), 4);

@@ -85,8 +85,12 @@ fn export_file(format: Format, entries: &[Entry]) -> String {
 
 /// What an export writes to standard output.
 fn export(format: Format, entries: &[Entry]) -> String {
+    stream(format, entries, usize::MAX)
+}
+
+fn stream(format: Format, entries: &[Entry], lookahead: usize) -> String {
     let (mut out, has_expiry) = (Vec::new(), entries.iter().any(|entry| entry.expires_at.is_some()));
-    let mut stream = Stream::new(&mut out, Spelling { format, has_expiry }, usize::MAX);
+    let mut stream = Stream::new(&mut out, Spelling { format, has_expiry }, lookahead);
     entries.chunks(2).for_each(|page| stream.append(page).unwrap());
     stream.finish().unwrap();
     String::from_utf8(out).unwrap()
@@ -324,6 +328,7 @@ proptest! {
     fn any_export_imports_to_the_same_bytes(
         pairs in prop::collection::btree_map(awkward_bytes(), awkward_bytes(), 0..5),
         expires_at in prop::option::of(1..4_000_000_000_u64),
+        lookahead in 0..100_usize,
         name in "-|a|a\\.(csv|tsv|jsonl)",
     ) {
         let mut entries = entries(pairs);
@@ -335,7 +340,7 @@ proptest! {
         entries.iter_mut().step_by(2).for_each(|entry| entry.expires_at = expires_at);
         let command = if expires_at.is_some() { name + " --raw" } else { name };
         for format in [Format::Csv, Format::Tsv, Format::Jsonl] {
-            let (piped, unmarked) = (export(format, &entries), unmarked_export(format, &entries));
+            let (piped, unmarked) = (stream(format, &entries, lookahead), unmarked_export(format, &entries));
             prop_assert_eq!(&read(&command, &piped), &entries);
             prop_assert_eq!(&read(&command, export_file(format, &entries)), &entries);
             prop_assert_eq!(&read_unmarked(&command, &unmarked), &entries);

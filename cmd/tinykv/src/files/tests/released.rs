@@ -3,19 +3,8 @@
 use super::*;
 
 #[test]
-fn an_unmarked_export_of_ordinary_values_is_decoded_with_a_note() {
-    let values: [&[u8]; 10] = [
-        br#"{"text":"a\nb"}"#,
-        br#"{"name":"Zo\u00eb"}"#,
-        br#"{"a":"\"b\""}"#,
-        br#"{"path":"C:\\Users"}"#,
-        b"{\n\"a\": \"b\"\n}",
-        br"C:\Users",
-        br"\\server\share",
-        b"\x01",
-        b"caf\xe9",
-        b"-----BEGIN-----\nMII",
-    ];
+fn an_unmarked_export_that_shows_its_escapes_is_decoded() {
+    let values: [&[u8]; 4] = [br#"{"a":"\"b\"\n"}"#, b"{\n\"a\": \"b\"\n}", b"\x01", b"-----BEGIN-----\nMII"];
     for value in values {
         for format in [Format::Csv, Format::Tsv, Format::Jsonl] {
             let entries = [entry("a", value)];
@@ -36,7 +25,9 @@ fn a_doubtful_table_is_read_with_a_note_that_names_the_flag() {
         ("a.csv --key-column 3 --no-header", "a,1,x\n", "column 1 of 3 as the value", entry("x", "a")),
         ("a.csv", "a,x;y\nb,y;z\n", "--delimiter ';'", entry("a", "x;y")),
         ("a.csv --header", "Stock,\n,\nfruit,colour\napple,red\n", "--no-header", entry("apple", "red")),
-        ("a.csv --header", "# May, final\nfruit,kg\napple,5\n", "--no-header", entry("apple", "5")),
+        ("a.tsv", "k\t\"a\nb\"\n", "--no-quotes", entry("k", "a\nb")),
+        ("- --format tsv", "a\t\\N\n", "--format postgres", entry("a", r"\N")),
+        ("a.tsv", "\"key\"\t\"value\"\t\"note\"\n\"a\"\t\"x\"\t\\N\n", "ignoring", entry("a", "x")),
         ("a.tsv", "key\tvalue\r\na\t\"1,5\"\r\n", "--no-quotes", entry("a", "1,5")),
         ("a.tsv", "\"a\"\t1\n", "--no-quotes", entry("a", "1")),
     ];
