@@ -34,6 +34,7 @@ build_python() {
   local folder=$BUILT/python
   if cmp -s tests/clients/python/requirements.txt "$folder/requirements.txt"; then return; fi
   rm -rf "$folder"
+  bash scripts/setup.sh venv
   python3.11 -m venv "$folder"
   "$folder/bin/pip" install -q --disable-pip-version-check --require-hashes -r tests/clients/python/requirements.txt
   cp tests/clients/python/requirements.txt "$folder"
@@ -57,6 +58,8 @@ prepare() {
 
 clients=(tests/clients/examples.sh)
 mkdir -p "$BUILT"
+# The example would install it too late for the other checks.
+if (($# == 0)); then bash scripts/setup.sh go; fi
 prepare pd go "$BUILT/client-pd"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"

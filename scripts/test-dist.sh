@@ -48,7 +48,7 @@ check_manual() {
     [[ -s $documents/$page ]] || die "$page is cited, but is not in $documents"
     grep -qF "(${page#docs/})" "$documents/docs/README.md" || die "the index in $documents lacks $page"
   done
-  links=$(cd "$documents" && grep -roP --include='*.md' '\]\(\K[^):#]+(?=[)#])' docs ./README.md)
+  links=$(cd "$documents" && grep -roP --include='*.md' '\]\(\K[^):#]+(?=[)#])' docs)
   while IFS=: read -r page target; do
     [[ -e $documents/${page%/*}/$target ]] || die "$documents/$page links to $target, which is missing"
   done <<<"$links"

@@ -34,13 +34,18 @@ follow() {
   file=${BASH_REMATCH[1]} run=${BASH_REMATCH[2]}
   program=$(code_block "${language,,}" <<<"$section")
   [[ $program == *"$ADDRESS"* ]] || die "the example in $language does not connect to $ADDRESS"
+  case $language in
+    Go | Java) bash scripts/setup.sh "${language,,}" ;;
+    Python) bash scripts/setup.sh venv ;;
+  esac
   mkdir "$scratch/$language"
   cd "$scratch/$language"
   bash -euxc "$(code_block sh <<<"$section")"
   printf '%s\n' "${program//"$ADDRESS"/$SCHEDULER}" >"$file"
   ctl txn delete alice
   ctl txn delete bob
-  timeout --foreground 20m bash -xc "$run"
+  timeout --foreground 20m bash -xc "$run" | tee output
+  grep -qx 90 output || die "the example in $language did not print what it wrote"
   [[ "$(ctl txn get alice) $(ctl txn get bob)" == "90 110" ]] || die "the example in $language did not commit both keys"
 }
 

@@ -255,10 +255,14 @@ impl Operation {
         }
     }
 
-    /// Explains on standard error an outcome that would surprise a user of redis-cli.
-    pub fn hint_at_wildcards(&self, outcome: &Outcome) {
+    /// Explains on standard error an outcome that would surprise a user of redis-cli or etcdctl.
+    pub fn hint_at_habits(&self, outcome: &Outcome) {
         const SCAN: &str = "scan --prefix PREFIX";
         match self {
+            // etcdctl would read the value from standard input.
+            Self::Put { value, .. } if value.starts_with(b"--endpoints=") || value.starts_with(b"--lease=") => {
+                eprintln!("hint: {} was taken as the value; see --scheduler, --ttl and --value-file", readable(value));
+            }
             Self::Delete(Keys { keys }) => wildcard::warn(keys, "delete --prefix PREFIX"),
             Self::Get(get) if outcome.is_empty() => wildcard::warn(&get.keys.keys, SCAN),
             Self::Scan(Scan { from: Some(from), to: None, .. }) => wildcard::warn([from], SCAN),
@@ -278,6 +282,8 @@ impl Operation {
     async fn matches_etcd_key(&self, client: &Client) -> bool {
         let (key, end) = match self {
             Self::Get(get) => (get.keys.keys.first(), Some(Bytes::new())),
+            // The cluster's own records would match.
+            Self::Scan(Scan { prefix: Some(prefix), .. }) if b"/tinykv/".starts_with(prefix) => return false,
             Self::Scan(Scan { prefix: Some(prefix), .. }) => (Some(prefix), end_of_prefix(prefix)),
             _ => return false,
         };
@@ -318,7 +324,7 @@ impl<A: Args> WithApi<A> {
             let (kind, remedy) = (api.other().name(), if self.raw { "omit" } else { "pass" });
             eprintln!("hint: the {kind} data, which is separate, has a match; {remedy} --raw to read it");
         }
-        operation.hint_at_wildcards(&outcome);
+        operation.hint_at_habits(&outcome);
         operation.hint_at_etcd(&outcome, client).await;
         match &outcome {
             Outcome::Values(values) if values.len() == 1 => match &values[0] {

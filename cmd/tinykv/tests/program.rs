@@ -27,7 +27,7 @@ fn habits_from_other_tools_name_the_equivalent() {
         ("watch --prefix a", "tinykv watch PREFIX`"),
         ("del a --prefix", "tinykv delete --prefix PREFIX`"),
         ("--endpoints=a:1 get k", "--scheduler HOST:PORT"),
-        ("put k v --endpoints a:1", "--scheduler HOST:PORT"),
+        ("backup d --endpoints a:1", "--scheduler HOST:PORT"),
         ("-p 1 get k", "--scheduler HOST:PORT"),
         ("get k -w json", "--json"),
         ("KEYS *", "--keys-only"),
@@ -45,7 +45,7 @@ fn habits_from_other_tools_name_the_equivalent() {
     let (code, said) = run("-h host -p 1 get k");
     let after_help = said.strip_prefix(&run("-h").1).expect("the help");
     assert!(code == Some(0) && after_help.contains("--scheduler"), "{code:?} {said}");
-    for line in ["-h get", "get -h", "import f --key 1", "up -p 1", "put keys", "put k --endpoints=a:1"] {
+    for line in ["-h get", "get -h", "import f --key 1", "up -p 1", "put keys", "scan -n 10", "scan --key"] {
         assert!(!run(line).1.contains("hint:"), "{line}");
     }
 }

@@ -50,8 +50,8 @@ const HINTS: &[(&str, &str)] = &[
     ("version", "use `tinykv --version`"),
 ];
 
-/// After any other command of ours, a flag such as --key is more likely a misspelling of one of its own.
-const SHARED_COMMANDS: [&str; 8] = ["get", "put", "delete", "scan", "watch", "shell", "status", "health"];
+/// After a command of ours, any other flag, such as --key or -n, is more likely a misspelling of one of its own.
+const UNMISTAKABLE_FLAGS: [&str; 6] = ["--endpoints", "--cacert", "--cert", "--user", "-w", "--write-out"];
 
 /// The hint for a line that `parser`, which is a tool's or the shell's, has answered with `error`. The `words` do not
 /// include the program's name.
@@ -66,8 +66,9 @@ pub fn hint(parser: &Command, words: &[String], error: &clap::Error) -> Option<S
             Some(written.clone())
         }
         _ if !error.use_stderr() => return None,
-        ErrorKind::UnknownArgument if own.is_none_or(|own| SHARED_COMMANDS.contains(&own.get_name())) => {
-            error.get(ContextKind::InvalidArg).map(ToString::to_string)
+        ErrorKind::UnknownArgument => {
+            let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+            flag.filter(|flag| own.is_none() || UNMISTAKABLE_FLAGS.contains(&flag.as_str()))
         }
         _ => None,
     };

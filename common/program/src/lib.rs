@@ -23,7 +23,7 @@ pub use size::{Kilo, parse_size};
 pub use target::{ENVIRONMENT_HELP, Target};
 
 /// The paragraph of a tool's help that says where the manual is.
-pub const MANUAL_HELP: &str = "Alerts and errors cite the manual as docs/PAGE. It is installed in \
+pub const MANUAL_HELP: &str = "Alerts and errors cite the manual as docs/PAGE. The packages install it in \
     share/doc/tinykv/docs beside this program's bin directory, such as /usr/share/doc/tinykv/docs.";
 
 static VERSION: OnceLock<String> = OnceLock::new();

@@ -154,6 +154,9 @@ async fn habits_from_other_tools_get_hints_and_keep_their_results() {
         ("scan --prefix user/", "user/1\ta\n", ""),
         ("scan --prefix /app/", "", "etcdctl"),
         ("scan --prefix /other/", "", ""),
+        ("scan --prefix /", "", ""),
+        ("put k --endpoints=a:1", "", "taken as the value"),
+        ("get k", "--endpoints=a:1\n", ""),
     ] {
         for run in [tool(line), shell(line)] {
             assert!(run.errors.contains(hint) && run.errors.is_empty() == hint.is_empty(), "{line}: {}", run.errors);
@@ -170,7 +173,8 @@ async fn habits_from_other_tools_get_hints_and_keep_their_results() {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_is_shortened_only_at_a_terminal() {
     let cluster = one_store(1).await;
-    for number in 0..24 {
+    // A new cluster has two regions.
+    for number in 0..23 {
         run(&cluster, &["region", "split", "--txn", &format!("{number:02}")]);
     }
     let regions = |text: &str| text.lines().filter(|line| line.contains("E(\"")).count();
@@ -181,7 +185,7 @@ async fn status_is_shortened_only_at_a_terminal() {
     .await;
     let at_terminal = |line: &str| {
         let mut script = Command::new("script");
-        script.args(["-qec", &format!("stty rows 20 cols 200 && \"$CTL\" {line}"), "/dev/null"]).env_clear();
+        script.args(["-qec", &format!("stty rows 20 cols 999 && \"$CTL\" {line}"), "/dev/null"]).env_clear();
         script.env("CTL", program("tinykv-ctl")).env("TINYKV_SCHEDULER", cluster.scheduler_addr());
         finish(&mut script).output()
     };

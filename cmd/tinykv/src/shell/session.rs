@@ -165,7 +165,7 @@ impl Session {
             let (kind, name) = if self.api == Api::Raw { ("transactional", "txn") } else { ("raw", "raw") };
             eprintln!("hint: the {kind} data, which is separate, has a match; run `use {name}` to read it");
         }
-        operation.hint_at_wildcards(&outcome);
+        operation.hint_at_habits(&outcome);
         if self.txn.is_none() {
             operation.hint_at_etcd(&outcome, &self.client).await;
         }
