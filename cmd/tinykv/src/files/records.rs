@@ -75,7 +75,9 @@ impl Record {
             let fields = self.fields.iter().enumerate().map(|(column, field)| format!("{0}{field}{0}", quote(column)));
             let text = Vec::from_iter(fields).join("\t");
             let mut lines = text.rsplit(['\r', '\n']);
-            lines.next().is_some_and(is_row)
+            // A line break in a middle column leaves tabs on both sides, but no line with all columns.
+            lines.clone().any(|line| line.split('\t').count() >= self.fields.len())
+                && lines.next().is_some_and(is_row)
                 && lines.all(|line| is_row(line) || line.trim().is_empty() || line.starts_with('#'))
         }
     }

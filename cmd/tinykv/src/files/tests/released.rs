@@ -47,6 +47,7 @@ fn quoted_tsv_is_read_as_pandas_writes_it() {
             assert_eq!(read("a.tsv", format!("{start}k\t{field}\n")), [entry("k", value)]);
         }
     }
+    assert_eq!(read("a.tsv", "key\tvalue\tnote\nk\t\"a\nb\"\tx\n"), [entry("k", "a\nb")]);
     let json = r#"{"a":"1\n2\\3"}"#;
     assert_eq!(read("a.tsv", format!("k\t\"{}\"\n", json.replace('"', "\"\""))), [entry("k", json)]);
     // This field could be two rows, until any other one shows that quotes are syntax.
