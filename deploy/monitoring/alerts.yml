@@ -1,4 +1,4 @@
-# Alert rules. Each `manual` annotation names the page that has the remedy.
+# Alert rules. Each `manual` annotation names the page that has the remedy. The packages install it in share/doc/tinykv.
 # After a change, run: promtool test rules alerts.test.yml
 groups:
   - name: tinykv-availability
