@@ -45,6 +45,13 @@ impl Header {
         self.unix_seconds.map_or(unix_time(self.timestamp), Duration::from_secs)
     }
 
+    /// Whether this is a later backup of the same data, by both its timestamp and its date.
+    pub(crate) fn follows(&self, other: &Self) -> bool {
+        (self.cluster_id, &self.scope) == (other.cluster_id, &other.scope)
+            && self.timestamp > other.timestamp
+            && self.time() >= other.time()
+    }
+
     /// The scope in the cluster's records.
     pub(crate) fn recorded_scope(&self) -> backup_record::Scope {
         match self.only_keyspace() {

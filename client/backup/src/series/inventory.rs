@@ -24,6 +24,7 @@ pub(super) struct Owner {
 /// A backup whose manifest is readable.
 pub(super) struct Backup {
     pub(super) chain: u32,
+    pub(super) number: u32,
     pub(super) date: Dated,
     pub(super) sizes: Sizes,
 }
@@ -79,7 +80,7 @@ impl StoredChain {
                     return Err(Error::Refused("it has a later timestamp than the new backup".to_owned()));
                 }
                 let sizes = Sizes::of(&manifest, self.backups.last().map(|previous| &previous.sizes));
-                self.backups.push(Backup { chain: self.number, date: Dated::from(&manifest.header), sizes });
+                self.backups.push(Backup { chain: self.number, number, date: Dated::from(&manifest.header), sizes });
                 self.origin = Ok(owner.claim(manifest.header)?);
                 has_files = true;
                 continue;

@@ -26,6 +26,9 @@ use crate::save::{self, BackupOptions};
 use crate::verify::verify_chain;
 use crate::work::Work;
 
+/// Ends the search in a directory that denies every lookup.
+const MAX_DANGLING_LINKS: u32 = 16;
+
 /// The result of [`back_up_and_prune`].
 #[derive(Debug)]
 #[non_exhaustive]
@@ -131,7 +134,7 @@ impl Series {
             return Err(Error::Refused(doubt));
         }
         let top = destination.reach(&work.observer).await?;
-        let series = Self::of(destination, &top);
+        let series = Self::of(destination, &top, work).await;
         if top.iter().any(|name| names::number_of(name) == Some(1)) {
             return Err(Error::Refused(format!(
                 "{destination} holds a single chain; give --keep a new destination, or the directory that contains the \
@@ -146,7 +149,7 @@ impl Series {
 
     /// The series in a destination that is to be read, if it holds one. `backup` is the user's selection.
     pub(crate) async fn find(destination: &Destination, backup: Option<u32>, work: &Work) -> Result<Option<Self>> {
-        let series = Self::of(destination, &destination.reach(&work.observer).await?);
+        let series = Self::of(destination, &destination.reach(&work.observer).await?, work).await;
         match (series.numbers.last(), backup) {
             (None, _) => Ok(None),
             (Some(_), None) => Ok(Some(series)),
@@ -158,21 +161,40 @@ impl Series {
         }
     }
 
-    fn of(root: &Destination, top: &[String]) -> Self {
+    async fn of(root: &Destination, top: &[String], work: &Work) -> Self {
         let mut numbers: Vec<u32> = top.iter().filter_map(|name| names::chain_number_of(name)).collect();
         numbers.sort_unstable();
+        for name in top.iter().filter(|name| name.starts_with("chain") && names::chain_number_of(name).is_none()) {
+            work.observer.note(&format!("Ignoring {}, which is not named like {}", root.locate(name), names::chain(1)));
+        }
+        // A listing omits dangling links, as to a disk that is not mounted.
+        for next in numbers.last().map_or(0..0, |last| last.saturating_add(1)..last.saturating_add(MAX_DANGLING_LINKS))
+        {
+            let Some(obstacle) = root.join(&names::chain(next)).deletion_obstacle().await else { break };
+            work.observer.note(&format!("Warning: the newest backups may be missing, because {obstacle}"));
+            numbers.push(next);
+        }
         Self { root: root.clone(), numbers }
     }
 
     /// The chain with the newest complete backup.
     pub(crate) async fn newest(&self, work: &Work) -> Result<Chain> {
-        for number in self.numbers.iter().rev() {
-            let chain = self.complete_part(*number, work).await?;
-            if chain.length() > 0 {
-                return Ok(chain);
+        let mut numbers = self.numbers.iter().rev();
+        let mut newest = Chain::empty(&self.root);
+        while newest.length() == 0 {
+            newest = self.complete_part(*numbers.next().ok_or_else(|| self.has_no_backup())?, work).await?;
+        }
+        // An operator may have put an old chain back under a new number.
+        for number in numbers {
+            if let Ok(Survey { chain, .. }) = Survey::of(&self.chain(*number), None).await
+                && let (Some(found), Some(known)) = (chain.manifests.last(), newest.manifests.last())
+                && found.header.follows(&known.header)
+            {
+                work.observer.note(&format!("{} is newer than {}", chain.destination, newest.destination));
+                newest = chain;
             }
         }
-        Err(self.has_no_backup())
+        Ok(newest)
     }
 
     /// Checks every chain, so that the notes tell which ones are intact even if one is not.

@@ -61,7 +61,8 @@ impl<'a> Pruning<'a> {
 
     /// The same as a dry run, which changes no file.
     pub(super) fn dry(self) -> Self {
-        let backup = Backup { chain: self.series.current(), date: self.owner.newest, sizes: Sizes::default() };
+        let backup =
+            Backup { chain: self.series.current(), number: 0, date: self.owner.newest, sizes: Sizes::default() };
         Self { imagined: Some(backup), ..self }
     }
 
@@ -116,13 +117,13 @@ impl<'a> Pruning<'a> {
         self.accepted = shrink::accepted(&self.series.root, &self.owner).await;
         let mut reported = BTreeSet::new();
         for collapse in shrink::collapses(&self.backups(|_| true), self.accepted) {
-            if reported.insert(collapse.before.chain) {
-                let chain = self.series.chain(collapse.before.chain);
+            if reported.insert(collapse.before.date.timestamp) {
+                let (chain, number) = (self.series.chain(collapse.before.chain), collapse.before.number);
                 self.work.observer.note(&match self.retention.accept_shrink {
-                    true => format!("Accepting that {collapse} since {chain}"),
+                    true => format!("Accepting that {collapse} since backup {number} in {chain}"),
                     false => format!(
-                        "Warning: {collapse}, so {chain} stays. Restore the data from it, or add --accept-shrink to one \
-                         run"
+                        "Warning: {collapse}, so {chain} stays. `tinykv restore {chain} --backup {number}` has the \
+                         data. When you no longer need it, add --accept-shrink to one run"
                     ),
                 });
             }

@@ -120,9 +120,24 @@ async fn a_copy_counts_once_and_by_its_own_age() {
     let mut job = Job::new(3, 1);
     job.run(3).await;
     job.replace_chain(7, &job.files_of(1));
+    assert_eq!(restored(&job.destination).await.data(), job.source.data());
     job.replace_chain(8, &job.files_of(3));
     assert_eq!(job.run(1).await, [(1, 3)]);
     assert_eq!(job.chains(), [2, 3, 8, 9]);
+}
+
+#[tokio::test]
+async fn a_renamed_chain_and_a_dangling_link_are_named_and_stop_no_backup() {
+    let root = tempfile::tempdir().unwrap();
+    let mut job = Job { destination: destinations::open_directory(root.path()), ..nightly(within(9)) };
+    job.run(2).await;
+    std::fs::rename(root.path().join("chain-000002"), root.path().join("chain-2")).unwrap();
+    std::os::unix::fs::symlink("unmounted", root.path().join("chain-000002")).unwrap();
+    let notes = Notes::of(&mut job.work);
+    assert_eq!(verify(&job.destination, None, &job.work).await.unwrap().len(), 1);
+    notes.assert_has("chain-2, which is not named like");
+    notes.assert_has("chain-000002 is a symbolic link");
+    assert_eq!(job.run(2).await, [(1, 2), (1, 3)]);
 }
 
 #[tokio::test]
@@ -154,7 +169,8 @@ async fn the_chain_before_a_collapse_stays_until_the_operator_agrees() {
         let (data, notes) = (job.source.data(), Notes::of(&mut job.work));
         job.source.state().data.retain(|(dataset, _), entry| survives(dataset, entry));
         job.run(3).await;
-        notes.assert_has(&format!("{words}, so dest/chain-000002 stays"));
+        notes
+            .assert_has(&format!("{words}, so dest/chain-000002 stays. `tinykv restore dest/chain-000002 --backup 1`"));
         // As much other data is no substitute.
         job.source.state().data = data;
         job.run(4).await;

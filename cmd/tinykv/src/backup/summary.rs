@@ -34,7 +34,8 @@ fn preview(Pruned { kept, deleted, reasons, .. }: &Pruned) -> String {
     let mut rows: Vec<_> =
         reasons.iter().map(|(chain, reason)| ("would keep", format!("{chain} ({reason})"))).collect();
     rows.extend(deleted.iter().map(|chain| ("would delete", chain.clone())));
-    format!("Dry run: a run now would leave {}, including its own\n{}", counted((*kept).into(), "backup"), table(&rows))
+    let kept = counted((*kept).into(), "backup");
+    format!("Dry run: a run now would leave {kept}, or more if it finds that the data has shrunk\n{}", table(&rows))
 }
 
 fn verified(destination: &str, backups: &[BackupInfo]) -> String {

@@ -14,7 +14,7 @@ pub(super) fn problems(record: &PruningRecord) -> impl Iterator<Item = HealthPro
     let shrunk = problem(
         Kind::BackupShrunk,
         format!("A backup in {destination} has less than half of an earlier one's data, so the earlier chain stays."),
-        "If data was lost, restore it from the chain that the job's log names. Then add --accept-shrink to one run",
+        "If data was lost, restore the backup that the job's log names. Then add --accept-shrink to one run",
     );
     let unpruned = problem(
         Kind::BackupUnpruned,
