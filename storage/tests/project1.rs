@@ -199,7 +199,7 @@ fn iter_with_raw_delete_1(engine: &impl Engine) {
             assert_eq!(cursor.key(), key.as_bytes());
             cursor.next();
         }
-        assert!(!cursor.valid());
+        assert!(!cursor.valid(), "the snapshot has an extra key {}", cursor.key().escape_ascii());
         assert_eq!(cursor.status(), Ok(()));
     }
     assert_eq!(get(&store, "k3"), None);

@@ -158,7 +158,9 @@ fn region_remove_pending_peer_3c() {
     let lagging = told.regions[0].region.as_ref().unwrap().peers[1..].to_vec();
     told.take(0, told.changed(0, |report| report.pending_peers = lagging));
     told.take(0, told.changed(0, |report| report.pending_peers.clear()));
-    assert!(STORES.iter().all(|store| told.cluster.regions().load_of(*store).pending_count == 0));
+    for store in STORES {
+        assert_eq!(told.cluster.regions().load_of(*store).pending_count, 0, "store {store}");
+    }
 }
 
 #[test]
