@@ -121,7 +121,7 @@ fn prewrite_written_4b() {
     fixture.record("a", WriteKind::Rollback, START, START);
     let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "w")])).errors;
     let is_conflict = errors.iter().any(|error| error.conflict.is_some());
-    assert!(is_conflict, "a prewrite that arrives after its transaction's rollback record is a write conflict");
+    assert!(is_conflict, "a prewrite after its own rollback is a write conflict, but gave {errors:?}");
     assert_eq!(fixture.records(), (0, 0, 1), "nothing is written");
 }
 
@@ -235,7 +235,8 @@ fn commit_multiple_keys_4b() {
     fixture.prewritten("f", "theirs", 105, 1000);
     commits(&fixture, &["a", "b", "c"]);
     assert_eq!(fixture.records(), (7, 2, 5));
-    assert!(fixture.lock_on("e").is_some() && fixture.lock_on("f").is_some());
+    let holders = ["e", "f"].map(|key| fixture.lock_on(key).map(|lock| lock.start_ts));
+    assert_eq!(holders, [Some(90), Some(105)], "the locks of other transactions must stay");
     reads(&fixture, "d", &[(COMMIT, Some("old"))]);
 }
 
@@ -259,7 +260,8 @@ fn commit_conflict_rollback_4b() {
 fn commit_conflict_race_4b() {
     let fixture = Fixture::new();
     fixture.prewritten("a", "theirs", 90, 1000);
-    assert!(!commit_is_refused(&fixture, &["a"]).retryable.is_empty());
+    let error = commit_is_refused(&fixture, &["a"]);
+    assert!(!error.retryable.is_empty(), "expected `lock_not_found`, but got {error:?}");
     assert_eq!(fixture.lock_on("a").map(|lock| lock.start_ts), Some(90));
 }
 
@@ -275,7 +277,8 @@ fn commit_conflict_repeat_4b() {
 #[test]
 fn commit_missing_prewrite_4b() {
     let fixture = Fixture::new();
-    assert!(commit_is_refused(&fixture, &["a"]).txn_lock_not_found.is_some());
+    let error = commit_is_refused(&fixture, &["a"]);
+    assert!(error.txn_lock_not_found.is_some(), "expected `lock_not_found`, but got {error:?}");
     // Nor is part of a transaction committed.
     fixture.prewritten("b", "v", START, 1000);
     commit_is_refused(&fixture, &["b", "a"]);
@@ -293,7 +296,7 @@ fn prewrite_after_delete_4b() {
     let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "new")])).errors;
     assert!(
         errors.iter().any(|error| error.conflict.is_some()),
-        "a delete committed after start_ts is a write conflict"
+        "a delete committed after start_ts is a write conflict, but gave {errors:?}"
     );
 }
 
@@ -304,7 +307,7 @@ fn prewrite_insert_4b() {
     let insert = || fixture.run(prewrite(vec![mutation(Op::Insert, "a", "new")])).errors;
     assert!(insert().iter().any(|error| error.already_exist.is_some()), "an insert must fail if the key has a value");
     fixture.record("a", WriteKind::Delete, 60, 64);
-    assert!(insert().is_empty(), "an insert must succeed if the key was deleted");
+    assert_eq!(insert(), [], "an insert must succeed if the key was deleted");
 
     let fixture = Fixture::new();
     fixture.committed("a", "old", 50, 54);
@@ -330,11 +333,11 @@ fn prewrite_pessimistic_4b() {
     fixture.committed("a", "old", 80, START + 1);
     fixture.locked("a", &Lock { for_update_ts: FOR_UPDATE, ttl: 5000, ..lock(LockKind::Pessimistic, START) });
     let errors = fixture.run(pessimistic_prewrite(PessimisticAction::DoPessimisticCheck)).errors;
-    assert!(errors.is_empty(), "a commit before the transaction's own pessimistic lock is not a write conflict");
+    assert_eq!(errors, [], "a commit before the transaction's own pessimistic lock is not a write conflict");
     let lock = fixture.lock_on("a").expect("the prewrite left no lock");
-    assert!(lock.kind() == LockKind::Put, "the prewrite must replace the pessimistic lock, or its value is lost");
-    assert!(
-        lock.ttl == 5000,
+    assert_eq!(lock.kind(), LockKind::Put, "the prewrite must replace the pessimistic lock, or its value is lost");
+    assert_eq!(
+        lock.ttl, 5000,
         "the new lock must keep the pessimistic lock's TTL: pass that lock to put_lock_and_value"
     );
     assert_eq!(fixture.value_at("a", START), Some(long("new")));
@@ -352,7 +355,7 @@ fn prewrite_lost_lock_4b() {
     let run = |fixture: &Fixture, action| fixture.run(pessimistic_prewrite(action)).errors;
     let is_lost = |errors: Vec<KeyError>| errors.iter().any(|error| error.txn_lock_not_found.is_some());
     let (check, constraint) = (PessimisticAction::DoPessimisticCheck, PessimisticAction::DoConstraintCheck);
-    assert!(run(&Fixture::new(), check).is_empty(), "a lost pessimistic lock is harmless if the key was not written");
+    assert_eq!(run(&Fixture::new(), check), [], "a lost pessimistic lock is harmless if the key was not written");
     let fixture = Fixture::new();
     fixture.prewritten("a", "theirs", FOR_UPDATE + 1, 1000);
     assert!(is_lost(run(&fixture, check)), "another transaction's lock in place of a pessimistic one is `lock_lost`");
@@ -360,7 +363,10 @@ fn prewrite_lost_lock_4b() {
     fixture.committed("a", "theirs", FOR_UPDATE + 1, FOR_UPDATE + 2);
     assert!(is_lost(run(&fixture, check)), "a commit after a pessimistic lock was lost is `lock_lost`");
     let errors = run(&fixture, constraint);
-    assert!(errors.iter().any(|error| error.conflict.is_some()), "DoConstraintCheck must find a write conflict");
+    assert!(
+        errors.iter().any(|error| error.conflict.is_some()),
+        "DoConstraintCheck must find a write conflict, but gave {errors:?}"
+    );
 }
 
 #[test]
@@ -370,8 +376,12 @@ fn commit_lock_only_4b() {
         fixture.committed(key, "old", 50, 54);
         fixture.locked(key, &lock(kind, START));
         commits(&fixture, &[key]);
-        let is_lock = fixture.record_at(key, COMMIT).is_some_and(|write| write.kind() == WriteKind::Lock);
-        assert!(is_lock, "a {kind:?} lock changes no value, so its write record must have the kind Lock");
+        let record_kind = fixture.record_at(key, COMMIT).map(|write| write.kind());
+        assert_eq!(
+            record_kind,
+            Some(WriteKind::Lock),
+            "a {kind:?} lock changes no value, so its write record must have the kind Lock"
+        );
         reads(&fixture, key, &[(COMMIT, Some("old"))]);
     }
 }
@@ -384,7 +394,7 @@ fn commit_min_commit_ts_4b() {
     let found = expired.map(|error| (error.attempted_commit_ts, error.min_commit_ts));
     assert_eq!(found, Some((COMMIT, COMMIT + 1)), "a commit below min_commit_ts must fail with commit_ts_expired");
     fixture.locked("a", &Lock { min_commit_ts: COMMIT, ..lock(LockKind::Delete, START) });
-    assert!(commit(&fixture, &["a"]).error.is_none(), "a commit at exactly min_commit_ts must succeed");
+    assert_eq!(commit(&fixture, &["a"]).error, None, "a commit at exactly min_commit_ts must succeed");
 }
 
 #[test]
@@ -395,14 +405,16 @@ fn prewrite_conflict_reason_4b() {
         let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "new")])).errors;
         errors.into_iter().find_map(|error| error.conflict).map(|conflict| conflict.reason())
     };
-    assert!(
-        conflict_after(START, Write::new(WriteKind::Rollback, START)) == Some(Reason::SelfRolledBack),
+    assert_eq!(
+        conflict_after(START, Write::new(WriteKind::Rollback, START)),
+        Some(Reason::SelfRolledBack),
         "a prewrite after its own rollback must fail with a write conflict whose reason is SelfRolledBack"
     );
     for kind in [WriteKind::Delete, WriteKind::Lock, WriteKind::Rollback] {
         let start_ts = if kind == WriteKind::Rollback { COMMIT } else { 80 };
-        assert!(
-            conflict_after(COMMIT, Write::new(kind, start_ts)) == Some(Reason::Optimistic),
+        assert_eq!(
+            conflict_after(COMMIT, Write::new(kind, start_ts)),
+            Some(Reason::Optimistic),
             "another transaction's {kind:?} record after start_ts must be a write conflict whose reason is Optimistic"
         );
     }
@@ -421,7 +433,7 @@ fn prewrite_commit_at_start_4b() {
         errors_after(true).iter().any(|error| error.conflict.is_some()),
         "a record at start_ts with overlapped_rollback is this transaction's rollback, so its prewrite must conflict"
     );
-    assert!(errors_after(false).is_empty(), "a commit at exactly start_ts is in the snapshot, and is not a conflict");
+    assert_eq!(errors_after(false), [], "a commit at exactly start_ts is in the snapshot, and is not a conflict");
 }
 
 #[test]
@@ -432,13 +444,14 @@ fn prewrite_retry_4b() {
     let pushed = Lock { min_commit_ts: 200, ..fixture.lock_on("a").expect("the prewrite left no lock") };
     fixture.locked("a", &pushed);
     let errors = fixture.run(PrewriteRequest { lock_ttl: 2000, ..request }).errors;
-    assert!(errors.is_empty(), "a retried prewrite must succeed");
+    assert_eq!(errors, [], "a retried prewrite must succeed");
     fixture.locked("b", &Lock { for_update_ts: FOR_UPDATE, ..lock(LockKind::Delete, START) });
     let mutations = vec![mutation(Op::Del, "b", "")];
     let request = PrewriteRequest { mutations, ..pessimistic_prewrite(PessimisticAction::DoPessimisticCheck) };
     assert_eq!(fixture.run(request).errors, [], "a retried pessimistic prewrite must succeed");
-    assert!(
-        fixture.lock_on("a") == Some(pushed),
+    assert_eq!(
+        fixture.lock_on("a"),
+        Some(pushed),
         "a retried prewrite must leave its lock unchanged, including a min_commit_ts that a reader has pushed"
     );
 }
@@ -448,13 +461,14 @@ fn commit_late_retry_4b() {
     let fixture = Fixture::new();
     fixture.committed("a", "v", START, COMMIT);
     fixture.committed("a", "theirs", 120, 130);
-    assert!(commit(&fixture, &["a"]).error.is_none(), "a retried commit must succeed after a later commit of the key");
+    assert_eq!(commit(&fixture, &["a"]).error, None, "a retried commit must succeed after a later commit of the key");
     fixture.prewritten("a", "theirs", 140, 1000);
-    assert!(
-        commit(&fixture, &["a"]).error.is_none(),
+    assert_eq!(
+        commit(&fixture, &["a"]).error,
+        None,
         "a retried commit must succeed despite another transaction's lock"
     );
-    assert!(fixture.records() == (3, 1, 2), "a retried commit must change nothing");
+    assert_eq!(fixture.records(), (3, 1, 2), "a retried commit must change nothing");
 }
 
 #[test]

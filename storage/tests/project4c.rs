@@ -214,7 +214,8 @@ fn resolve_commit_4c() {
     let fixture = three_locks();
     resolve(&fixture, 120);
     assert_eq!(fixture.records(), (3, 1, 2));
-    assert!(fixture.lock_on("b").is_some() && fixture.record_at("c", 120).is_some());
+    assert!(fixture.lock_on("b").is_some(), "the lock of transaction 110 on b must stay");
+    assert!(fixture.record_at("c", 120).is_some(), "c must have a write record at 120");
 }
 
 #[test]
@@ -248,7 +249,7 @@ fn resolve_rollback_written_4c() {
     resolve(&fixture, 0);
     resolve(&fixture, 0);
     assert_eq!(fixture.records(), (1, 1, 3));
-    assert!(fixture.record_at("a", START).is_some_and(|write| write.kind() == WriteKind::Rollback));
+    assert_eq!(fixture.record_at("a", START).map(|write| write.kind()), Some(WriteKind::Rollback));
 }
 
 const TTL: u64 = 8;
@@ -284,7 +285,7 @@ fn rollback_lock_kinds_4c() {
         let fixture = locked_over_a_value(&lock(kind, START));
         rolls_back(&fixture, &["a"]);
         assert!(is_rolled_back(&fixture, "a", START), "a rollback must replace a {kind:?} lock with a rollback record");
-        assert!(fixture.records() == (1, 0, 2), "the rollback of a {kind:?} lock must keep the committed version");
+        assert_eq!(fixture.records(), (1, 0, 2), "the rollback of a {kind:?} lock must keep the committed version");
     }
 }
 
@@ -307,8 +308,9 @@ fn rollback_keeps_commit_4c() {
                 "CheckTxnStatus" => check(&fixture),
                 _ => resolve(&fixture, 0),
             }
-            assert!(
-                fixture.record_at("a", START) == expected,
+            assert_eq!(
+                fixture.record_at("a", START),
+                expected,
                 "{command} must keep another transaction's commit record at start_ts, and set its overlapped_rollback"
             );
         }
@@ -326,11 +328,12 @@ fn rollback_after_later_writes_4c() {
             rollback(&fixture, &["a"]).error.is_some(),
             "a transaction with a {kind:?} record is committed: its rollback must fail, whoever has used the key since"
         );
-        assert!(
-            fixture.run(CheckTxnStatusRequest { rollback_if_not_exist: true, ..late_check() }).commit_version == 110,
+        assert_eq!(
+            fixture.run(CheckTxnStatusRequest { rollback_if_not_exist: true, ..late_check() }).commit_version,
+            110,
             "CheckTxnStatus must report the commit_ts of a {kind:?} record, whoever has used the key since"
         );
-        assert!(fixture.records() == (2, 1, 2), "the records of a committed transaction's key must not change");
+        assert_eq!(fixture.records(), (2, 1, 2), "the records of a committed transaction's key must not change");
     }
 }
 
@@ -341,7 +344,7 @@ fn check_txn_status_expired_kinds_4c() {
         let action = fixture.run(CheckTxnStatusRequest { resolving_pessimistic_lock, ..late_check() }).action();
         let case = format!("an expired {kind:?} lock, with resolving_pessimistic_lock {resolving_pessimistic_lock},");
         let expected = if kind == LockKind::Pessimistic && resolving_pessimistic_lock {
-            assert!(fixture.records() == (1, 0, 1), "{case} must be removed without a rollback record");
+            assert_eq!(fixture.records(), (1, 0, 1), "{case} must be removed without a rollback record");
             Action::TtlExpirePessimisticRollback
         } else {
             assert!(is_rolled_back(&fixture, "a", START), "{case} must be replaced with a rollback record");
@@ -356,8 +359,9 @@ fn check_txn_status_pessimistic_4c() {
     let request = CheckTxnStatusRequest { resolving_pessimistic_lock: true, ..late_check() };
     let fixture = locked_over_a_value(&lock(LockKind::Pessimistic, START));
     let response = fixture.run(CheckTxnStatusRequest { current_ts: at_ms(TTL - 1), ..request.clone() });
-    assert!(
-        response.lock_ttl == TTL && fixture.lock_on("a").is_some(),
+    assert_eq!(
+        (response.lock_ttl, fixture.lock_on("a").is_some()),
+        (TTL, true),
         "a pessimistic lock that has not expired must stay, and be reported with its TTL"
     );
     let fixture = locked_over_a_value(&lock(LockKind::Put, 90));
@@ -366,8 +370,9 @@ fn check_txn_status_pessimistic_4c() {
         "without rollback_if_not_exist, an unknown transaction is `txn_not_found`, whichever lock the caller met"
     );
     let action = fixture.run(CheckTxnStatusRequest { rollback_if_not_exist: true, ..request }).action();
-    assert!(
-        action == Action::LockNotExistDoNothing && fixture.records() == (1, 1, 1),
+    assert_eq!(
+        (action, fixture.records()),
+        (Action::LockNotExistDoNothing, (1, 1, 1)),
         "with resolving_pessimistic_lock, an unknown transaction must give LockNotExistDoNothing and no record"
     );
 }
@@ -395,9 +400,13 @@ fn check_txn_status_push_4c() {
         let stored = fixture.lock_on("a").unwrap_or_else(|| panic!("{case}, and the lock was removed"));
         let (found, action) = (stored.min_commit_ts, response.action());
         assert!(found == after, "{case}: the stored min_commit_ts is {found} instead of {after}");
-        assert!(stored == Lock { min_commit_ts: after, ..lock }, "{case}: another field of the lock has changed");
+        assert_eq!(stored, Lock { min_commit_ts: after, ..lock }, "{case}: another field of the lock has changed");
         assert!(action == expected, "{case}: the action is {action:?} instead of {expected:?}");
-        assert!(response.lock_info == Some(stored.info("a".into())), "{case}: lock_info must describe the stored lock");
+        assert_eq!(
+            response.lock_info,
+            Some(stored.info("a".into())),
+            "{case}: lock_info must describe the stored lock"
+        );
     }
 }
 
@@ -410,17 +419,18 @@ fn resolve_several_4c() {
     let outcomes = [(START, 120), (101, 0), (102, 130)];
     let txn_infos = outcomes.map(|(txn, status)| TxnInfo { txn, status, ..Default::default() }).into();
     let request = ResolveLockRequest { txn_infos, keys: keys(&["a", "b", "c", "d", "e"]), ..Default::default() };
-    assert!(fixture.run(request).error.is_none(), "ResolveLock must succeed, also for a key without a matching lock");
+    assert_eq!(fixture.run(request).error, None, "ResolveLock must succeed, also for a key without a matching lock");
     for (key, start_ts, commit_ts) in [("a", START, 120), ("c", 102, 130)] {
         let expected = Write { short_value: Some("new".into()), ..Write::new(WriteKind::Put, start_ts) };
-        assert!(
-            fixture.record_at(key, commit_ts) == Some(expected),
+        assert_eq!(
+            fixture.record_at(key, commit_ts),
+            Some(expected),
             "transaction {start_ts} must be committed on {key} at its own commit_ts {commit_ts}, with its short value"
         );
     }
     assert!(is_rolled_back(&fixture, "b", 101), "transaction 101 must be rolled back on b, because its commit_ts is 0");
     assert!(fixture.lock_on("d").is_some(), "the lock of a transaction that the request does not name must stay");
-    assert!(fixture.records() == (0, 1, 3), "ResolveLock must replace exactly the locks of the named transactions");
+    assert_eq!(fixture.records(), (0, 1, 3), "ResolveLock must replace exactly the locks of the named transactions");
 }
 
 #[test]
@@ -429,8 +439,9 @@ fn resolve_lock_kinds_4c() {
     for (kind, expected) in LOCK_KINDS.into_iter().zip(records) {
         let fixture = locked_over_a_value(&Lock { min_commit_ts: 200, ..lock(kind, START) });
         resolve(&fixture, 120);
-        assert!(
-            fixture.lock_on("a").is_none() && fixture.record_at("a", 120).is_some_and(|write| write.kind() == expected),
+        assert_eq!(
+            (fixture.lock_on("a"), fixture.record_at("a", 120).map(|write| write.kind())),
+            (None, Some(expected)),
             "ResolveLock must replace a committed {kind:?} lock with a {expected:?} record, whatever its min_commit_ts"
         );
         let fixture = locked_over_a_value(&lock(kind, START));

@@ -119,8 +119,9 @@ fn get_lock_kinds_4b() {
     assert!(is_blocked, "a get passed the lock of a delete, which may still commit before the get's timestamp");
     for kind in [LockKind::Lock, LockKind::Pessimistic] {
         fixture.locked("a", &lock(kind, START));
-        assert!(
-            get(&fixture, "a", 200).value == long("old"),
+        assert_eq!(
+            get(&fixture, "a", 200).value,
+            long("old"),
             "a {kind:?} lock changes no value, so a get must pass it"
         );
     }
@@ -135,9 +136,9 @@ fn get_known_outcome_4b() {
         fixture.run(GetRequest { context: Some(context), key: "a".into(), version: 200, ..Default::default() })
     };
     let resolved = get(Context { resolved_locks: vec![START], ..Default::default() });
-    assert!(resolved.value == long("old"), "a get must pass the lock of a transaction in `resolved`");
+    assert_eq!(resolved.value, long("old"), "a get must pass the lock of a transaction in `resolved`");
     let committed = || get(Context { committed_locks: vec![START], ..Default::default() });
-    assert!(committed().value == long("new"), "a get must return the value of a transaction in `committed`");
+    assert_eq!(committed().value, long("new"), "a get must return the value of a transaction in `committed`");
     fixture.locked("a", &lock(LockKind::Delete, START));
     assert!(committed().not_found, "a get must see the delete of a transaction in `committed`");
     fixture.locked("a", &Lock { short_value: Some("short".into()), ..lock(LockKind::Put, START) });
@@ -163,7 +164,7 @@ fn get_passes_lock_4b() {
     assert!(!passes("b", u64::MAX), "a get at u64::MAX passed the lock of a secondary, whose primary may be committed");
     let context = Some(Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() });
     let response = fixture.run(GetRequest { context, key: "b".into(), version: 300, ..Default::default() });
-    assert!(response.value == long("old"), "a get whose view `ignores_locks` must pass every lock");
+    assert_eq!(response.value, long("old"), "a get whose view `ignores_locks` must pass every lock");
 }
 
 #[test]

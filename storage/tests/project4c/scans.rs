@@ -135,7 +135,7 @@ fn scan_commit_ts_4c() {
     let mut scanner = Scanner::new(&fixture.engine, &view, (&[], &[]), false, false).unwrap();
     for (expected, source) in [(0, "a committed transaction's lock"), (54, "a version that was committed at 54")] {
         let found = scanner.next_row().unwrap().and_then(|row| row.found.ok()).map(|(commit_ts, _)| commit_ts);
-        assert!(found == Some(expected), "a row that is read from {source} must have the commit_ts {expected}");
+        assert_eq!(found, Some(expected), "a row that is read from {source} must have the commit_ts {expected}");
     }
 }
 
