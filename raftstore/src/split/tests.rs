@@ -113,8 +113,8 @@ fn a_cut_before_a_short_raw_key_is_exact() {
 fn split_keys_must_cut_into_parts_that_are_not_empty_3b() {
     let key = |text: &str| Bytes::from(encode_bytes(text.as_bytes()));
     let bounded = region(&key("b"), &key("y"));
-    assert!(check_split_keys(&bounded, &[key("c"), key("m")]).is_ok());
-    assert!(check_split_keys(&region(b"", b""), &[key("a"), key("z")]).is_ok());
+    check_split_keys(&bounded, &[key("c"), key("m")]).expect("these split keys are valid");
+    check_split_keys(&region(b"", b""), &[key("a"), key("z")]).expect("these split keys are valid");
     let wrong: &[&[Bytes]] = &[
         &[],
         &[key("b")],
@@ -353,27 +353,27 @@ fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3
     (0..1_000).for_each(|_| deletes.delete(b"key"));
     size.grow(deletes);
     size.grow(grown(1));
-    assert!(size.is_check_due(&limits));
+    assert!(size.is_check_due(&limits), "{size:?}");
     // A region that is too large and cannot be cut is not walked over again for nothing.
     size.end_scan(5_000, 50);
-    assert!(!size.is_check_due(&limits));
+    assert!(!size.is_check_due(&limits), "{size:?}");
     size.grow(grown(39));
-    assert!(!size.is_check_due(&limits));
+    assert!(!size.is_check_due(&limits), "{size:?}");
     size.grow(grown(1));
-    assert!(size.is_check_due(&limits));
+    assert!(size.is_check_due(&limits), "{size:?}");
     // What was applied during the walk counts for the next one.
     size.begin_scan();
     size.grow(grown(60));
     assert!(size.is_scanning());
     size.end_scan(990, 9);
-    assert!(!size.is_scanning() && size.is_check_due(&limits));
+    assert!(!size.is_scanning() && size.is_check_due(&limits), "{size:?}");
 
     let by_keys = SplitLimits { max_keys: 10, split_keys: 16, ..limits };
     size.end_scan(1, 9);
     size.grow(grown(0));
-    assert!(!size.is_check_due(&by_keys));
+    assert!(!size.is_check_due(&by_keys), "{size:?}");
     size.grow(grown(0));
-    assert!(size.is_check_due(&by_keys));
+    assert!(size.is_check_due(&by_keys), "{size:?}");
     size.end_scan(1, 20);
     size.grow(deletes);
     assert!(!size.is_check_due(&by_keys), "deletes must not count as growth: {size:?}");

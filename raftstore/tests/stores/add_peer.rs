@@ -50,7 +50,11 @@ fn a_peer_on_an_empty_store_gets_a_snapshot_and_then_votes_3b() {
     cluster.tick(5);
     assert_caught_up(&mut cluster, fourth, &["a"]);
     let after = must_change(&mut cluster, change(ADD, peer(700, fourth)));
-    assert!(after.peers.iter().all(|peer| peer.role() == PeerRole::Voter) && after.peers.len() == 4);
+    assert!(
+        after.peers.iter().all(|peer| peer.role() == PeerRole::Voter) && after.peers.len() == 4,
+        "{:?}",
+        after.peers
+    );
     // Three of four voters are a majority; without the new one there are two.
     cluster.isolated.insert(leader % 3 + 1);
     cluster.must_put("b", "2");
@@ -111,7 +115,7 @@ fn a_store_that_gets_a_peer_again_keeps_its_incarnations_apart_3b() {
     assert_eq!(state(&mut cluster, store), Some(PeerState::Tombstone));
     cluster.lost = Box::new(|_| false);
     let late: Vec<RaftMessage> = std::mem::take(&mut *held.lock().unwrap());
-    assert!(late.len() > 10);
+    assert!(late.len() > 10, "{} messages", late.len());
     let deliver_late = |cluster: &mut Cluster| {
         for message in &late {
             let to = message.to_peer.unwrap().store_id;
@@ -167,7 +171,7 @@ fn a_peer_moves_from_one_store_to_another_through_a_joint_configuration_3b() {
     let mut stores: Vec<u64> = after.peers.iter().map(|peer| peer.store_id).collect();
     stores.sort_unstable();
     assert_eq!(stores, (1..=4).filter(|store| *store != old.store_id).collect::<Vec<_>>());
-    assert!(after.peers.iter().all(|peer| peer.role() == PeerRole::Voter));
+    assert!(after.peers.iter().all(|peer| peer.role() == PeerRole::Voter), "{:?}", after.peers);
     cluster.tick(3);
     assert_eq!(state(&mut cluster, old.store_id), Some(PeerState::Tombstone));
     cluster.must_put("b", "2");

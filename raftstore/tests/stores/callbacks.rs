@@ -30,9 +30,12 @@ fn who_asks_a_peer_that_is_on_its_way_out_is_told_3b() {
     let read = cluster.read(header.clone());
     let admin = cluster.admin(header.clone(), change(REMOVE, header.peer));
     cluster.settle();
-    assert!(matches!(write.error(), Refusal::RegionNotFound { .. }));
-    assert!(matches!(read.error(), Refusal::RegionNotFound { .. }));
-    assert!(matches!(admin.error(), Refusal::RegionNotFound { .. }));
+    let error = write.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
+    let error = read.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
+    let error = admin.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
     cluster.lazy.clear();
     cluster.settle();
     assert_destroyed(&mut cluster, leader, header.peer);
@@ -69,7 +72,8 @@ fn who_waits_behind_the_removal_of_the_own_peer_is_told_3b() {
     assert!(behind.take().is_none(), "it is proposed");
     held.store(false, Ordering::Relaxed);
     cluster.tick(100);
-    assert!(matches!(behind.error(), Refusal::OutcomeUnknown { .. }));
+    let error = behind.error();
+    assert!(matches!(error, Refusal::OutcomeUnknown { .. }), "got {error:?}");
     assert!(removal.given().is_ok(), "it stands where it was proposed");
     assert_destroyed(&mut cluster, goes, peer);
     assert_eq!(cluster.leader(), Some(stays));
@@ -94,7 +98,8 @@ fn a_write_that_waits_for_the_disk_is_refused_as_soon_as_its_leader_is_deposed_2
     let of_a_later_leader = message(&cluster, leader % 3 + 1, header.peer, 1);
     cluster.store(leader).parts.as_ref().unwrap().router.raft_message(of_a_later_leader);
     poll(&mut cluster);
-    assert!(matches!(second.error(), Refusal::NotLeader { .. }), "S-CB-ONCE, without waiting for the disk");
+    let error = second.error();
+    assert!(matches!(error, Refusal::NotLeader { .. }), "S-CB-ONCE, without waiting for the disk: got {error:?}");
     cluster.elect(None);
     cluster.tick(40);
     assert!(first.take().is_some());

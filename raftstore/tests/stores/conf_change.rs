@@ -81,7 +81,7 @@ fn every_member_and_the_scheduler_learn_of_a_removal_at_once_3b() {
     let peer = cluster.header(gone).peer;
     let after = must_change(&mut cluster, change(REMOVE, peer));
     assert_eq!(epoch(&after), (2, 1));
-    assert!(after.peers.iter().all(|peer| peer.store_id != gone) && after.peers.len() == 2);
+    assert!(after.peers.iter().all(|peer| peer.store_id != gone) && after.peers.len() == 2, "{:?}", after.peers);
     for store in [leader, stays] {
         cluster.tick(1);
         assert!(on_disk(&mut cluster, store).contains(&after), "store {store}");
@@ -148,7 +148,8 @@ fn the_last_voter_stays_3b() {
     for kind in [REMOVE, LEARN] {
         let answer = ask(&mut cluster, change(kind, peer));
         cluster.settle();
-        assert!(matches!(answer.error(), Refusal::AdminRefused { .. }));
+        let error = answer.error();
+        assert!(matches!(error, Refusal::AdminRefused { .. }), "got {error:?}");
     }
     cluster.must_put("a", "1");
 }
@@ -166,7 +167,8 @@ fn a_learner_has_the_data_and_no_say_3b() {
     assert!(storage::Reader::get(&kv, storage::Cf::Raw, b"a").unwrap().is_some());
     let answer = ask(&mut cluster, transfer_to(peer));
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::AdminRefused { .. }));
+    let error = answer.error();
+    assert!(matches!(error, Refusal::AdminRefused { .. }), "got {error:?}");
     // The two voters are a majority of the voters; the learner and one voter are none.
     cluster.isolated.insert(voter);
     let alone = cluster.write(cluster.header(leader), vec![put("a", "2")]);
@@ -176,7 +178,7 @@ fn a_learner_has_the_data_and_no_say_3b() {
     cluster.tick(5);
     assert!(alone.take().expect("decided").is_ok());
     let after = must_change(&mut cluster, change(ADD, peer));
-    assert!(roles(&after).iter().all(|(_, role)| *role == PeerRole::Voter));
+    assert!(roles(&after).iter().all(|(_, role)| *role == PeerRole::Voter), "{:?}", after.peers);
     assert_eq!(epoch(&after), (3, 1));
 }
 
@@ -238,7 +240,8 @@ fn the_same_change_sent_many_times_is_made_once_3b() {
     cluster.settle();
     let done = answers.iter().filter(|answer| answer.given().is_ok()).count();
     assert_eq!(done, 1);
-    assert!(matches!(late.error(), Refusal::EpochNotMatch { .. }));
+    let error = late.error();
+    assert!(matches!(error, Refusal::EpochNotMatch { .. }), "got {error:?}");
     assert_eq!(epoch(&region(&mut cluster)), (2, 1));
 }
 
@@ -266,6 +269,7 @@ fn a_split_that_comes_behind_a_change_of_members_changes_nothing_3b() {
     let header = RequestHeader { epoch: old, ..header_of(&after, leader) };
     let answer = cluster.admin(header, split_at(&["g"]));
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::EpochNotMatch { .. }));
+    let error = answer.error();
+    assert!(matches!(error, Refusal::EpochNotMatch { .. }), "got {error:?}");
     assert_eq!(epoch(&region(&mut cluster)), (2, 1));
 }

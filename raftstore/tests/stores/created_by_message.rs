@@ -130,7 +130,7 @@ fn a_region_that_a_snapshot_makes_smaller_leaves_no_data_behind_3b() {
         write(&mut cluster, &parts[1], "x", "new").unwrap();
         cluster.tick(1);
     }
-    assert!(removal.take().unwrap().is_ok());
+    removal.given().expect("the request must succeed");
     assert!(cluster.store(AWAY).engines.kv.get(Cf::Raw, b"a").unwrap().is_some());
     cluster.isolated.clear();
     cluster.tick(100);
@@ -183,7 +183,7 @@ fn a_split_initializes_the_peer_that_is_there_and_keeps_its_term_3b() {
     catch_up(&mut cluster);
     let counted = metrics(&mut cluster);
     assert_eq!((counted.peers_adopted.get(), counted.regions_split.get()), (1, 1));
-    assert!(term_of(&mut cluster, new) >= before);
+    assert!(term_of(&mut cluster, new) >= before, "term {} after {before}", term_of(&mut cluster, new));
 }
 
 #[test]
@@ -256,5 +256,6 @@ fn an_uninitialized_peer_serves_nobody_3b() {
     cluster.tick(6);
     let answer = cluster.write(cluster.header(AWAY), vec![put("k", "v")]);
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::RegionNotFound { .. }));
+    let error = answer.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
 }

@@ -85,7 +85,8 @@ fn a_removed_follower_leaves_a_tombstone_and_nothing_else_3b() {
     assert_destroyed(&mut cluster, gone, peer);
     let refused = cluster.read(cluster.header(gone));
     cluster.settle();
-    assert!(matches!(refused.error(), Refusal::RegionNotFound { .. }));
+    let error = refused.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
     cluster.must_put("a", "2");
     // It stays so.
     cluster.crash(gone, 0);
@@ -118,7 +119,8 @@ fn down_to_one_member_whoever_goes_first_3b() {
     let last = (leader + 1) % 3 + 1;
     assert_eq!(cluster.leader(), Some(last));
     cluster.must_put("a", "2");
-    assert!(cluster.must_get("a").unwrap().starts_with(b"2"));
+    let stored = cluster.must_get("a").unwrap();
+    assert!(stored.starts_with(b"2"), "got {stored:?}");
 }
 
 /// Invariant S-APPLY-STOP: writes that stand behind the removal in the same batch are not applied by the one that is removed.
@@ -368,11 +370,14 @@ fn nobody_waits_for_a_peer_that_is_gone_3b() {
     let wanted = message(&cluster, leader % 3 + 1, younger, 3);
     deliver(&mut cluster, leader, wanted);
     // The write is in the log, perhaps not in this one alone: somebody may commit it yet.
-    assert!(matches!(write.error(), Refusal::OutcomeUnknown { .. }));
-    assert!(matches!(read.error(), Refusal::RegionNotFound { .. }));
+    let error = write.error();
+    assert!(matches!(error, Refusal::OutcomeUnknown { .. }), "got {error:?}");
+    let error = read.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
     let late = cluster.write(header.clone(), vec![put("a", "2")]);
     cluster.settle();
-    assert!(matches!(late.error(), Refusal::RegionNotFound { .. }));
+    let error = late.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
     assert_destroyed(&mut cluster, leader, header.peer);
 }
 
@@ -419,10 +424,12 @@ fn of_two_members_the_one_that_stays_serves_on_although_the_notice_is_lost_3b() 
     assert_eq!(cluster.leader(), Some(stays));
     assert_eq!(region(&mut cluster).peers.len(), 1);
     cluster.must_put("a", "2");
-    assert!(cluster.must_get("a").unwrap().starts_with(b"2"));
+    let stored = cluster.must_get("a").unwrap();
+    assert!(stored.starts_with(b"2"), "got {stored:?}");
     let refused = cluster.write(header_of(&cluster.regions[0].clone(), goes), vec![put("a", "3")]);
     cluster.settle();
-    assert!(matches!(refused.error(), Refusal::RegionNotFound { .. }));
+    let error = refused.error();
+    assert!(matches!(error, Refusal::RegionNotFound { .. }), "got {error:?}");
 }
 
 /// Who asks for the vote has not applied a split either, and names the keys that the region had before. A part of it is still here; so it

@@ -87,7 +87,8 @@ fn a_split_whose_ids_come_behind_a_change_of_members_is_refused_3b() {
     cluster.reports.silent.store(false, Ordering::Relaxed);
     let again = ask(&mut cluster, split_at(&["g"]));
     cluster.settle();
-    assert!(parts(&again).iter().all(|part| part.peers.len() == 4));
+    let found = parts(&again);
+    assert!(found.iter().all(|part| part.peers.len() == 4), "{found:?}");
 }
 
 /// S-EPOCH-APPLY: both were lawful when they were proposed. The second one has ids for the members of before.
@@ -140,8 +141,9 @@ fn a_peer_makes_no_regions_of_a_split_behind_its_own_removal_3b() {
     cluster.isolated.clear();
     cluster.lazy.clear();
     cluster.tick(10);
-    assert!(matches!(splitting.error(), Refusal::EpochNotMatch { .. }));
-    assert!(changing.take().unwrap().is_ok());
+    let error = splitting.error();
+    assert!(matches!(error, Refusal::EpochNotMatch { .. }), "got {error:?}");
+    changing.given().expect("the request must succeed");
     for store in [old, next] {
         assert_eq!(living(&mut cluster, store), [id, neighbour], "store {store}");
     }
@@ -164,7 +166,8 @@ fn the_same_split_twice_in_the_log_is_made_once_3b() {
     assert!(second.take().is_none(), "it is proposed");
     cluster.lazy.clear();
     cluster.settle();
-    assert!(matches!(second.error(), Refusal::EpochNotMatch { .. }));
+    let error = second.error();
+    assert!(matches!(error, Refusal::EpochNotMatch { .. }), "got {error:?}");
     cluster.isolated.clear();
     cluster.tick(20);
     let ids: Vec<u64> = found.iter().map(|part| part.id).chain([cluster.regions[1].id]).collect();
@@ -195,7 +198,7 @@ fn a_scan_that_began_before_a_split_sees_the_region_as_it_was_3b() {
     let found = parts(&splitting);
     let writing = cluster.write(header_of(&found[1], leader), vec![put("i", "after"), put("x", "after")]);
     cluster.settle();
-    assert!(writing.take().unwrap().is_ok());
+    writing.given().expect("the request must succeed");
 
     cursor.next();
     while cursor.valid() {

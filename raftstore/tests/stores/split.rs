@@ -102,7 +102,7 @@ fn a_split_makes_regions_that_serve_at_once_on_every_store_3b() {
     let expected = [(Bytes::new(), bound("g")), (bound("g"), bound("t")), (bound("t"), parent.end_key.clone())];
     assert_eq!(bounds, expected);
     assert_eq!(found[2].id, parent.id, "the last part keeps the id");
-    assert!(found.iter().all(|part| part.region_epoch == Some(RegionEpoch { conf_ver: 1, version: 3 })));
+    assert!(found.iter().all(|part| part.region_epoch == Some(RegionEpoch { conf_ver: 1, version: 3 })), "{found:?}");
     let sentinel = cluster.regions[1].clone();
     let all: Vec<Region> = found.iter().cloned().chain([sentinel]).collect();
     for store in 1..=3 {
@@ -112,11 +112,14 @@ fn a_split_makes_regions_that_serve_at_once_on_every_store_3b() {
     // Without a tick: the parent's leader has let the new peers campaign.
     for (part, key, value) in [(0, "a", "1"), (1, "m", "2"), (2, "x", "3")] {
         assert_eq!(cluster.leader_of(found[part].id), Some(leader));
-        assert!(read(&mut cluster, &found[part], key).unwrap().unwrap().starts_with(value.as_bytes()));
+        let stored = read(&mut cluster, &found[part], key).unwrap().unwrap();
+        assert!(stored.starts_with(value.as_bytes()), "got {stored:?}");
         write(&mut cluster, &found[part], key, "new").unwrap();
-        assert!(read(&mut cluster, &found[part], key).unwrap().unwrap().starts_with(b"new"));
+        let stored = read(&mut cluster, &found[part], key).unwrap().unwrap();
+        assert!(stored.starts_with(b"new"), "got {stored:?}");
     }
-    assert!(matches!(write(&mut cluster, &found[0], "m", "lost"), Err(Refusal::KeyNotInRegion { .. })));
+    let written = write(&mut cluster, &found[0], "m", "lost");
+    assert!(matches!(written, Err(Refusal::KeyNotInRegion { .. })), "got {written:?}");
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn a_write_that_was_proposed_before_the_split_keeps_its_place_and_one_behind_it_
     let behind = cluster.write(header.clone(), vec![put("a", "behind")]);
     let reading = cluster.read(header);
     cluster.settle();
-    assert!(before.take().unwrap().is_ok());
+    before.given().expect("the request must succeed");
     let found = parts(&splitting);
     // Depending on when the ids came, it went before the split or was refused; in no case did it land in the wrong region.
     let expected: &[u8] = match behind.take().unwrap() {
@@ -176,7 +179,8 @@ fn a_write_that_was_proposed_before_the_split_keeps_its_place_and_one_behind_it_
         Err(Refusal::EpochNotMatch { .. }) => b"before",
         Err(other) => panic!("{other}"),
     };
-    assert!(read(&mut cluster, &found[0], "a").unwrap().unwrap().starts_with(expected));
+    let stored = read(&mut cluster, &found[0], "a").unwrap().unwrap();
+    assert!(stored.starts_with(expected), "got {stored:?}");
     assert!(reading.take().is_some());
 }
 
@@ -216,7 +220,8 @@ fn keys_that_cut_nothing_and_requests_for_another_epoch_are_refused_3b() {
     for keys in [&["g"][..], &["c"], &["t", "k"], &["t", "t"]] {
         let answer = cluster.admin(right.clone(), split_at(keys));
         cluster.settle();
-        assert!(matches!(answer.error(), Refusal::AdminRefused { .. }), "{keys:?}");
+        let error = answer.error();
+        assert!(matches!(error, Refusal::AdminRefused { .. }), "{keys:?}: got {error:?}");
     }
     // A bound that transactional clients cannot read, and the end of the region.
     for split_key in [Bytes::from_static(b"t"), found[1].end_key.clone()] {
@@ -224,17 +229,20 @@ fn keys_that_cut_nothing_and_requests_for_another_epoch_are_refused_3b() {
         let splits = Some(BatchSplitRequest { requests: vec![request], ..Default::default() });
         let answer = cluster.admin(right.clone(), AdminRequest { splits, ..split_at(&[]) });
         cluster.settle();
-        assert!(matches!(answer.error(), Refusal::AdminRefused { .. }), "{split_key:?}");
+        let error = answer.error();
+        assert!(matches!(error, Refusal::AdminRefused { .. }), "{split_key:?}: got {error:?}");
     }
     for epoch in [RegionEpoch { conf_ver: 2, version: 2 }, RegionEpoch { conf_ver: 1, version: 1 }] {
         let answer = cluster.admin(RequestHeader { epoch, ..right.clone() }, split_at(&["t"]));
         cluster.settle();
-        assert!(matches!(answer.error(), Refusal::EpochNotMatch { .. }));
+        let error = answer.error();
+        assert!(matches!(error, Refusal::EpochNotMatch { .. }), "got {error:?}");
     }
     let follower = leader % 3 + 1;
     let answer = cluster.admin(header_of(&found[1], follower), split_at(&["t"]));
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::NotLeader { .. }));
+    let error = answer.error();
+    assert!(matches!(error, Refusal::NotLeader { .. }), "got {error:?}");
     assert_eq!(cluster.reports.splits.lock().unwrap().len(), 1, "nothing was split");
 }
 
@@ -247,11 +255,13 @@ fn one_split_at_a_time_and_none_waits_for_ever_for_its_ids_3b() {
     cluster.settle();
     let second = cluster.admin(header.clone(), split_at(&["t"]));
     cluster.settle();
-    assert!(matches!(second.error(), Refusal::ServerIsBusy { .. }));
+    let error = second.error();
+    assert!(matches!(error, Refusal::ServerIsBusy { .. }), "got {error:?}");
     assert!(first.take().is_none());
     cluster.must_put("a", "served meanwhile");
     cluster.tick(30);
-    assert!(matches!(first.error(), Refusal::ServerIsBusy { .. }));
+    let error = first.error();
+    assert!(matches!(error, Refusal::ServerIsBusy { .. }), "got {error:?}");
     // Ids that come too late are for nobody.
     assert_eq!(cluster.reports.answer_questions(), 1);
     cluster.settle();
@@ -273,7 +283,8 @@ fn a_leader_that_is_deposed_while_it_waits_for_ids_splits_nothing_3b() {
     cluster.elect(Some(leader));
     cluster.isolated.clear();
     cluster.tick(50);
-    assert!(matches!(answer.error(), Refusal::NotLeader { .. }));
+    let error = answer.error();
+    assert!(matches!(error, Refusal::NotLeader { .. }), "got {error:?}");
     cluster.reports.answer_questions();
     cluster.settle();
     assert_eq!(on_disk(&mut cluster, leader), cluster.regions);

@@ -53,7 +53,8 @@ fn a_region_is_cut_in_the_middle_when_no_key_is_named_3b() {
     let (mut cluster, leader) = cluster();
     let answer = cluster.admin(cluster.header(leader), split_at(&[]));
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::AdminRefused { .. }), "nothing to cut");
+    let error = answer.error();
+    assert!(matches!(error, Refusal::AdminRefused { .. }), "nothing to cut: got {error:?}");
     for i in 0..100 {
         cluster.must_put(&format!("{i:03}"), "v");
     }
@@ -78,7 +79,7 @@ fn a_region_that_was_split_does_not_count_what_it_gave_away_3b() {
     };
     cluster.tick(4);
     let id = cluster.regions[0].id;
-    assert!(keys_of(&cluster, id) >= 20);
+    assert!(keys_of(&cluster, id) >= 20, "{} keys", keys_of(&cluster, id));
     let answer = cluster.admin(cluster.header(leader), split_at(&["m"]));
     cluster.settle();
     let found = parts(&answer);

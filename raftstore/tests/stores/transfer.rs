@@ -51,11 +51,12 @@ fn a_follower_leads_without_a_tick_and_without_an_entry_for_it_3b() {
     cluster.tick(1);
     assert_eq!(last_index(&mut cluster, target), before + 1, "nothing but the new leader's own entry");
     cluster.must_put("a", "2");
-    assert!(cluster.must_get("a").unwrap().starts_with(b"2"));
+    let stored = cluster.must_get("a").unwrap();
+    assert!(stored.starts_with(b"2"), "got {stored:?}");
     // To whom leads already: nothing happens.
     let answer = cluster.admin(cluster.header(target), transfer_to(cluster.header(target).peer));
     cluster.settle();
-    assert!(answer.take().unwrap().is_ok());
+    answer.given().expect("the request must succeed");
     assert_eq!(cluster.leader(), Some(target));
 }
 
@@ -70,7 +71,7 @@ fn while_a_transfer_runs_nothing_is_proposed_and_it_ends_after_an_election_timeo
     });
     let first = cluster.admin(cluster.header(leader), transfer_to(cluster.header(target).peer));
     cluster.settle();
-    assert!(first.take().unwrap().is_ok());
+    first.given().expect("the request must succeed");
     cluster.tick(1);
     let before = last_index(&mut cluster, leader);
     let write = cluster.write(cluster.header(leader), vec![put("a", "2")]);
@@ -79,10 +80,12 @@ fn while_a_transfer_runs_nothing_is_proposed_and_it_ends_after_an_election_timeo
     let read = cluster.read(cluster.header(leader));
     let removal = cluster.admin(cluster.header(leader), change(REMOVE, cluster.header(other).peer));
     cluster.settle();
-    assert!(!matches!(removal.error(), Refusal::OutcomeUnknown { .. }), "R-DROP-TOLD: raft has refused it");
+    let error = removal.error();
+    assert!(!matches!(error, Refusal::OutcomeUnknown { .. }), "R-DROP-TOLD: raft has refused it: got {error:?}");
     assert!(write.take().is_none(), "it waits: whoever was sent to the target would be sent back");
-    assert!(matches!(elsewhere.error(), Refusal::ServerIsBusy { .. }));
-    assert!(again.take().unwrap().is_ok());
+    let error = elsewhere.error();
+    assert!(matches!(error, Refusal::ServerIsBusy { .. }), "got {error:?}");
+    again.given().expect("the request must succeed");
     assert!(read.take().unwrap().is_ok(), "reads need no entry");
     assert_eq!(last_index(&mut cluster, leader), before);
     cluster.tick(Config::default().election_ticks);
@@ -161,8 +164,10 @@ fn only_a_leader_hands_over_and_only_to_a_member_3b() {
     let asked = cluster.admin(cluster.header(follower), transfer_to(cluster.header(follower).peer));
     let stranger = cluster.admin(cluster.header(leader), transfer_to(Peer { id: 999, store_id: 9, ..Peer::default() }));
     cluster.settle();
-    assert!(matches!(asked.error(), Refusal::NotLeader { .. }));
-    assert!(matches!(stranger.error(), Refusal::AdminRefused { .. }));
+    let error = asked.error();
+    assert!(matches!(error, Refusal::NotLeader { .. }), "got {error:?}");
+    let error = stranger.error();
+    assert!(matches!(error, Refusal::AdminRefused { .. }), "got {error:?}");
     assert_eq!(cluster.leader(), Some(leader));
     cluster.must_put("a", "1");
 }
@@ -183,7 +188,7 @@ fn a_peer_that_has_to_catch_up_is_not_told_to_lead_3b() {
             let last = last_index(&mut cluster, leader);
             let compacted = cluster.admin(cluster.header(leader), compact_log(last - 1));
             cluster.settle();
-            assert!(compacted.take().unwrap().is_ok());
+            compacted.given().expect("the request must succeed");
         }
         let answer = cluster.admin(cluster.header(leader), transfer_to(cluster.header(target).peer));
         cluster.settle();
