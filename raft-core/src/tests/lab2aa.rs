@@ -124,7 +124,7 @@ fn leader_election_in_one_round_rpc_2aa() {
         assert_eq!((raft.is_leader(), raft.term()), (wins, 1), "{size} nodes, votes {votes:?}, each received twice");
         assert_eq!(raft.leader_id(), u64::from(wins), "the known leader with {size} nodes, votes {votes:?}");
         let undecided = votes.is_empty() && !wins;
-        assert!(!undecided || raft.role() == Role::Candidate, "{size} nodes: nothing decided yet");
+        assert!(!undecided || raft.role() == Role::Candidate, "{size} nodes: undecided, but a {:?}", raft.role());
     }
 }
 
@@ -274,7 +274,8 @@ fn recv_msg_beat_2aa() {
         node.settle();
         let sent = node.exchange(message(MessageType::MsgBeat, 1, 1, 0));
         assert_eq!(sent.len(), heartbeats, "{role:?}");
-        assert!(sent.iter().all(|m| m.msg_type() == MessageType::MsgHeartbeat));
+        let types: Vec<_> = sent.iter().map(|m| m.msg_type()).collect();
+        assert_eq!(types, vec![MessageType::MsgHeartbeat; heartbeats]);
     }
 }
 
@@ -287,7 +288,7 @@ fn leader_empty_entry_2aa() {
     let log = &node.raw.raft.log;
     assert_eq!((log.last_index(), log.last_term()), (3, 3));
     let appended = log.entries(3, u64::MAX).expect("it was appended");
-    assert!(appended.len() == 1 && appended[0].data.is_empty());
+    assert!(appended.len() == 1 && appended[0].data.is_empty(), "expected one no-op entry, not {appended:?}");
     let raft = node.raft();
     let state = (raft.role, raft.term, raft.leader_id, raft.vote);
     assert_eq!(state, (Role::Leader, 3, 1, 1), "a new leader's (role, term, leader, vote)");
@@ -394,7 +395,7 @@ fn recv_msg_request_vote_2aa() {
         (Leader, 3, 3, 1, true),
         (Candidate, 3, 3, 1, true),
     ];
-    for (row, (role, index, log_term, vote, reject)) in table.into_iter().enumerate() {
+    for (role, index, log_term, vote, reject) in table {
         let mut node = node_with_log(1, &[1, 2, 3], &[2, 2], 2);
         // The same term on both sides, so that only vote and log decide.
         let term = log_term.max(2);
@@ -403,6 +404,6 @@ fn recv_msg_request_vote_2aa() {
         let answers = node.exchange(Message { index, log_term, ..message(MessageType::MsgRequestVote, 2, 1, term) });
         let votes: Vec<bool> =
             answers.iter().filter(|m| m.msg_type() == MessageType::MsgRequestVoteResponse).map(|m| m.reject).collect();
-        assert_eq!(votes, [reject], "row {row}");
+        assert_eq!(votes, [reject], "a {role:?} with vote {vote} and last entry 2@2; node 2 has {index}@{log_term}");
     }
 }

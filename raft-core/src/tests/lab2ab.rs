@@ -25,7 +25,8 @@ fn leader_start_replication_2ab() {
     let last = node.raw.raft.last_index();
     node.propose(b"some data");
     let new = Entry { data: "some data".into(), ..entry(last + 1, 1) };
-    let ready = node.take_work().expect("a proposal");
+    let mut ready = node.take_work().expect("a proposal");
+    ready.messages.sort_by_key(|m| m.to);
     assert_eq!(node.raw.raft.committed(), last, "nothing is committed before anybody has it");
     assert_eq!(ready.entries, std::slice::from_ref(&new));
     let expected = [2, 3].map(|to| Message {
@@ -48,7 +49,8 @@ fn leader_commit_entry_2ab() {
         node.step(accept(&append));
     }
     assert_eq!(node.raw.raft.committed(), last + 1);
-    let ready = node.take_work().expect("a commit");
+    let mut ready = node.take_work().expect("a commit");
+    ready.messages.sort_by_key(|m| m.to);
     assert_eq!(ready.committed_entries, [Entry { data: "some data".into(), ..entry(last + 1, 1) }]);
     let receivers: Vec<u64> = ready.messages.iter().map(|m| m.to).collect();
     assert_eq!(receivers, [2, 3]);

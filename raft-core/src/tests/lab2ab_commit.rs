@@ -60,13 +60,14 @@ fn leader_write_completes_quorum_2ab() {
         let write = node.take_work().expect("a proposal must be written and sent");
         write.messages.iter().for_each(|append| node.step(accept(append)));
         node.take_work();
-        assert!(node.raw.raft.committed() == 1, "an entry on one of two disks must not be committed");
+        assert_eq!(node.raw.raft.committed(), 1, "an entry on one of two disks must not be committed");
         if proposes_meanwhile {
             node.propose(b"y");
         }
         node.do_work(write);
-        assert!(
-            node.raw.raft.committed() == 2,
+        assert_eq!(
+            node.raw.raft.committed(),
+            2,
             "the leader's write completes the quorum, so entry 2 must be committed"
         );
         assert!(

@@ -105,8 +105,9 @@ fn probe_of_complete_follower_2ab() {
     network.node(1).raw.report_unreachable(2);
     network.beat(1);
     network.propose(1, b"x");
-    assert!(
-        network.node(2).raw.raft.last_index() == 2,
+    assert_eq!(
+        network.node(2).raw.raft.last_index(),
+        2,
         "the proposal was not sent: in Probe, an acknowledgement equal to matchIndex must resume replication"
     );
 }

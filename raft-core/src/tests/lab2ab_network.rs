@@ -130,7 +130,11 @@ fn dueling_candidates_2ab() {
     network.heal();
     network.campaign(3);
     // The loser may follow at once, or remain a candidate until it hears a leader: the paper leaves that open.
-    assert!(network.leaders().is_empty(), "the higher term deposes the leader, but the short log cannot win");
+    assert_eq!(
+        network.leaders(),
+        Vec::<u64>::new(),
+        "the higher term deposes the leader, but the short log cannot win"
+    );
     assert_eq!(network.terms(), [2, 2, 2]);
     let logs: Vec<Vec<u64>> = network.nodes.values().map(Node::log_terms).collect();
     assert_eq!(logs, [vec![1], vec![1], vec![]]);

@@ -38,6 +38,7 @@ fn broadcast_append_2ab() {
     let raft = node.raft();
     raft.tracker.get_mut(7).expect("a voter has a progress").paused = true;
     raft.broadcast_append();
+    raft.msgs.sort_by_key(|append| append.to);
     let receivers: Vec<u64> = raft.msgs.iter().map(|append| append.to).collect();
     assert_eq!(receivers, [2, 9], "the followers 2, 7 and 9 lack one entry, and 7 is paused");
 }

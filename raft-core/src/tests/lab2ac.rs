@@ -19,14 +19,14 @@ fn raw_node_start_2ac() {
     assert_eq!((ready.entries[0].index, ready.entries[0].term), (2, 1));
     assert_eq!(&ready.entries[0].data[..], b"foo");
     assert!(ready.must_sync);
-    assert!(ready.committed_entries.is_empty(), "nothing is committed before it is on disk");
+    assert_eq!(ready.committed_entries, [], "nothing is committed before it is on disk");
     let written = ready.entries.clone();
     node.write(&ready);
     node.raw.advance(ready);
 
     let ready = node.raw.ready();
     assert_eq!(ready.committed_entries, written, "once on disk a node alone has committed it");
-    assert!(ready.entries.is_empty());
+    assert_eq!(ready.entries, []);
     node.write(&ready);
     node.raw.advance(ready);
     assert!(!node.raw.has_ready(), "nothing is left");
@@ -44,7 +44,7 @@ fn raw_node_restart_2ac() {
     let ready = node.raw.ready();
     assert_eq!(ready.soft_state, None);
     assert_eq!(ready.hard_state, None);
-    assert!(ready.entries.is_empty(), "everything in the storage is written already");
+    assert_eq!(ready.entries, [], "everything in the storage is written already");
     assert_eq!(ready.committed_entries, entries(&[1]), "what was committed is applied again");
     assert!(!ready.must_sync, "there is nothing to write");
     node.raw.advance(ready);
@@ -61,7 +61,8 @@ fn raw_node_restart_from_snapshot_2ac() {
     let mut node = Node::with_storage(&Config { applied: 2, ..config(1) }, stored);
     let ready = node.raw.ready();
     assert_eq!(ready.committed_entries, [entry(3, 1)]);
-    assert!(ready.entries.is_empty() && ready.hard_state.is_none());
+    assert_eq!(ready.entries, []);
+    assert_eq!(ready.hard_state, None);
     node.raw.advance(ready);
     assert!(!node.raw.has_ready());
 }
@@ -76,7 +77,7 @@ fn vote_is_durable_2ac() {
     let ready = node.raw.ready();
     assert_eq!(ready.hard_state, Some(HardState { term: 2, vote: 3, commit: 0 }));
     assert!(ready.must_sync, "a vote that a power failure takes back is given twice");
-    assert!(ready.messages.is_empty() && ready.persisted_messages.len() == 1, "first the disk, then the answer");
+    assert_eq!((ready.messages.len(), ready.persisted_messages.len()), (0, 1), "first the disk, then the answer");
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn soft_state_is_reported_once_2ac() {
     assert_eq!(ready.soft_state, Some(expected), "the Ready must report the changed soft state");
     node.raw.advance(ready);
     assert!(!node.raw.has_ready(), "a soft state that was reported is no longer work");
-    assert!(node.raw.ready().soft_state.is_none(), "an unchanged soft state must not be reported again");
+    assert_eq!(node.raw.ready().soft_state, None, "an unchanged soft state must not be reported again");
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn restore_ignore_snapshot_2c() {
     node.raft().handle_snapshot(message(MessageType::MsgSnapshot, 2, 1, 1));
     let responses = Vec::from_iter(node.settle().iter().map(|m| (m.msg_type(), m.to, m.index, m.reject)));
     assert_eq!(responses, [(MessageType::MsgAppendResponse, 2, 3, false)], "wrong response to an empty MsgSnapshot");
-    assert!(node.snapshots.is_empty());
+    assert_eq!(node.snapshots, []);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn restore_old_snapshot_2c() {
     // Of index 10 this log has forgotten even the term.
     node.exchange(snapshot_message(snapshot(10, 11, &[1, 2]), 11));
     assert_eq!((node.raw.raft.last_index(), node.raw.raft.committed()), (12, 12));
-    assert!(node.snapshots.is_empty());
+    assert_eq!(node.snapshots, []);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn provide_snap_2c() {
     assert_eq!(sent[0].snapshot.as_ref().and_then(|s| s.metadata.as_ref()).map(|m| m.index), Some(11));
     node.propose(b"x");
     node.step(message(MessageType::MsgHeartbeatResponse, 2, 1, term));
-    assert!(node.settle().is_empty(), "one snapshot, and nothing else while it is on its way");
+    assert_eq!(node.settle(), [], "one snapshot, and nothing else while it is on its way");
 }
 
 #[test]
@@ -146,11 +146,12 @@ fn no_entries_are_appended_while_a_snapshot_is_pending_2c() {
     let mut node = Node::new(1, &[1, 2]);
     node.step(snapshot_message(snapshot(11, 3, &[1, 2]), 4));
     let pending = node.raw.ready();
-    assert!(
-        pending.snapshot.is_some() && pending.must_sync && pending.committed_entries.is_empty(),
+    assert_eq!(
+        (pending.snapshot.is_some(), pending.must_sync, pending.committed_entries.len()),
+        (true, true, 0),
         "the Ready must have the snapshot, must_sync, and no committed entries"
     );
-    assert!(pending.messages.is_empty(), "the response must wait until the snapshot is durable");
+    assert_eq!(pending.messages, [], "the response must wait until the snapshot is durable");
     node.step(snapshot_message(snapshot(20, 4, &[1, 2]), 4));
     let append =
         Message { index: 11, log_term: 3, entries: vec![entry(12, 4)], ..message(MessageType::MsgAppend, 2, 1, 4) };
@@ -294,7 +295,7 @@ fn snapshot_is_asked_for_again_after_a_failure() {
     let refused = Message { index: 11, reject: true, ..message(MessageType::MsgAppendResponse, 2, 1, term) };
     assert_eq!(node.exchange(refused).len(), 1);
     node.raw.report_snapshot(2, false);
-    assert!(node.settle().is_empty(), "not before a sign of life");
+    assert_eq!(node.settle(), [], "not before a sign of life");
     let sent = node.exchange(heartbeat.clone());
     assert_eq!(sent.iter().map(Message::msg_type).collect::<Vec<_>>(), [MessageType::MsgSnapshot]);
     node.raw.report_snapshot(2, true);
@@ -313,9 +314,9 @@ fn the_leader_retries_until_the_storage_has_a_snapshot_2c() {
     let kept = node.raw.mut_store().clone();
     *node.raw.mut_store() = compacted_without_snapshot();
     let refused = Message { index: 11, reject: true, ..message(MessageType::MsgAppendResponse, 2, 1, term) };
-    assert!(node.exchange(refused).is_empty(), "nothing can be sent while the storage has no snapshot");
+    assert_eq!(node.exchange(refused), [], "nothing can be sent while the storage has no snapshot");
     let heartbeat = message(MessageType::MsgHeartbeatResponse, 2, 1, term);
-    assert!(node.exchange(heartbeat.clone()).is_empty(), "nothing can be sent while the storage has no snapshot");
+    assert_eq!(node.exchange(heartbeat.clone()), [], "nothing can be sent while the storage has no snapshot");
     *node.raw.mut_store() = kept;
     let sent: Vec<_> = node.exchange(heartbeat).iter().map(Message::msg_type).collect();
     assert_eq!(sent, [MessageType::MsgSnapshot], "the next heartbeat response must make the leader send the snapshot");

@@ -27,7 +27,10 @@ fn add_node_3a() {
         assert_eq!((members(&node), state.voters), (vec![1, 2], vec![1, 2]), "added once, however often it is asked");
     }
     let sent = node.settle();
-    assert!(sent.iter().any(|m| m.to == 2 && m.msg_type() == MessageType::MsgAppend), "the new node is sent the log");
+    assert!(
+        sent.iter().any(|m| m.to == 2 && m.msg_type() == MessageType::MsgAppend),
+        "new node 2 must be sent the log, but the messages are {sent:?}"
+    );
     node.propose(b"x");
     node.settle();
     assert_eq!(node.raw.raft.committed(), 1, "its vote is needed from now on");
@@ -40,12 +43,12 @@ fn remove_node_3a() {
     let state = node.raw.apply_conf_change(change(RemoveNode, 2)).expect("one voter less");
     assert_eq!((members(&node), state.voters), (vec![1], vec![1]));
     node.propose(b"x");
-    assert!(node.settle().is_empty(), "nothing is sent to a node that is gone");
+    assert_eq!(node.settle(), [], "nothing is sent to a node that is gone");
     assert_eq!(node.raw.raft.committed(), 2, "and its vote is not needed");
     assert!(node.raw.apply_conf_change(change(RemoveNode, 1)).is_err(), "somebody must be left");
     assert_eq!(members(&node), [1]);
     node.raft().remove_node(1);
-    assert!(members(&node).is_empty());
+    assert!(members(&node).is_empty(), "{:?} are still tracked", members(&node));
 }
 
 #[test]

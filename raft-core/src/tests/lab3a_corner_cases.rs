@@ -67,7 +67,11 @@ fn transfer_outlives_unrelated_conf_change_3a() {
     let mut node = leader_with_lagging_follower();
     transfer_to_3(&mut node);
     node.raw.apply_conf_change(change(AddNode, 4)).expect("a voter can be added");
-    assert!(node.raw.raft.transfer_target() == Some(3), "a conf change must not abort a transfer to a remaining voter");
+    assert_eq!(
+        node.raw.raft.transfer_target(),
+        Some(3),
+        "a conf change must not abort a transfer to a remaining voter"
+    );
 }
 
 #[test]
@@ -80,7 +84,7 @@ fn transfer_lasts_one_election_timeout_3a() {
     let limit = config(1).election_tick;
     for tick in 1..limit {
         node.ticks(1);
-        assert!(node.raw.raft.transfer_target() == Some(3), "the transfer was aborted after {tick} of {limit} ticks");
+        assert_eq!(node.raw.raft.transfer_target(), Some(3), "the transfer was aborted after {tick} of {limit} ticks");
     }
     transfer_to_3(&mut node);
     node.ticks(1);

@@ -174,7 +174,7 @@ fn leader_transfer_second_transfer_to_another_node_3a() {
 fn transfer_non_member_3a() {
     let mut node = Node::new(1, &[2, 3, 4]);
     let sent = node.exchange(message(MessageType::MsgTimeoutNow, 2, 1, 1));
-    assert!(sent.is_empty(), "it asks nobody for a vote");
+    assert_eq!(sent, [], "it asks nobody for a vote");
     for from in [2, 3] {
         node.exchange(message(MessageType::MsgRequestVoteResponse, from, 1, 1));
     }
