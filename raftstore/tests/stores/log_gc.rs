@@ -55,13 +55,14 @@ fn every_replica_cuts_its_log_at_the_same_place_and_deletes_what_is_cut_off_2c()
     put_many(&mut cluster, 40);
     cluster.tick(20);
     let (truncated, last) = bounds(&mut cluster, leader);
-    assert!(truncated >= 40, "{truncated}");
+    assert!(truncated >= 40, "the truncated index is {truncated}");
     for store in 1..=3 {
         assert_eq!(bounds(&mut cluster, store), (truncated, last));
         assert_eq!(on_disk(&mut cluster, store), (truncated + 1, last - truncated));
     }
     cluster.tick(200);
-    assert!(bounds(&mut cluster, leader).1 < last + 5, "an idle region comes to rest");
+    let later = bounds(&mut cluster, leader).1;
+    assert!(later < last + 5, "the log of an idle region grew from index {last} to {later}");
 }
 
 #[test]
@@ -74,11 +75,13 @@ fn nothing_is_cut_off_that_a_member_lacks_2c() {
     cluster.isolated.insert(away);
     put_many(&mut cluster, 40);
     cluster.tick(20);
-    assert!(bounds(&mut cluster, leader).0 <= reached, "the next entry is the first that it lacks");
+    let truncated = bounds(&mut cluster, leader).0;
+    assert!(truncated <= reached, "the leader compacted to {truncated}, but a follower has only reached {reached}");
     cluster.isolated.clear();
     cluster.tick(40);
     assert_eq!(bounds(&mut cluster, away), bounds(&mut cluster, leader));
-    assert!(bounds(&mut cluster, away).0 > reached);
+    let truncated = bounds(&mut cluster, away).0;
+    assert!(truncated > reached, "the truncated index is {truncated}, but should be above {reached}");
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn a_store_comes_back_with_its_short_log_2c() {
     put_many(&mut cluster, 40);
     cluster.tick(20);
     let (truncated, last) = bounds(&mut cluster, leader);
-    assert!(truncated > before.1);
+    assert!(truncated > before.1, "the truncated index is {truncated}, but should be above {}", before.1);
     assert_eq!(on_disk(&mut cluster, leader), (truncated + 1, last - truncated));
 }
 
@@ -130,7 +133,8 @@ fn an_operator_may_compact_what_is_applied_and_nothing_else_2c() {
     for index in [0, 5, applied + 1, u64::MAX] {
         let answer = cluster.admin(cluster.header(leader), compact_log(index));
         cluster.settle();
-        assert!(matches!(answer.error(), Refusal::AdminRefused { .. }), "{index}");
+        let refusal = answer.error();
+        assert!(matches!(refusal, Refusal::AdminRefused { .. }), "compacting to {index}: the error is {refusal:?}");
     }
     let answer = cluster.admin(cluster.header(leader), compact_log(8));
     cluster.settle();
@@ -141,7 +145,8 @@ fn an_operator_may_compact_what_is_applied_and_nothing_else_2c() {
     let follower = leader % 3 + 1;
     let answer = cluster.admin(cluster.header(follower), compact_log(9));
     cluster.settle();
-    assert!(matches!(answer.error(), Refusal::NotLeader { .. }));
+    let refusal = answer.error();
+    assert!(matches!(refusal, Refusal::NotLeader { .. }), "the error is {refusal:?}");
 }
 
 #[test]

@@ -124,13 +124,15 @@ fn an_isolated_leader_acknowledges_nothing_and_its_writes_are_refused_once_they_
     let lost = cluster.write(cluster.header(old), vec![put("k", "lost")]);
     let read = cluster.read(cluster.header(old));
     cluster.settle();
-    assert!(lost.take().is_none() && read.take().is_none());
+    assert!(lost.take().is_none(), "an isolated leader responded to a write");
+    assert!(read.take().is_none(), "an isolated leader responded to a read");
     cluster.elect(Some(old));
     cluster.must_put("k", "kept");
     assert!(lost.take().is_none(), "nobody has told the old leader yet");
     cluster.isolated.clear();
     cluster.tick(40);
-    assert!(matches!(lost.error(), Refusal::StaleCommand), "another entry stands at its index");
+    let refusal = lost.error();
+    assert!(matches!(refusal, Refusal::StaleCommand), "another entry has its index: the error is {refusal:?}");
     let refusal = read.error();
     assert!(matches!(refusal, Refusal::NotLeader { .. }), "{refusal}");
     assert_eq!(cluster.must_get("k"), Some(Bytes::from("kept")));
@@ -149,7 +151,8 @@ fn a_lost_write_is_refused_even_if_the_log_never_grows_to_its_index_again_2b() {
     cluster.isolated.clear();
     cluster.tick(40); // the new leader's log has one entry more than what both had, and nobody writes
     for write in lost {
-        assert!(matches!(write.error(), Refusal::StaleCommand));
+        let refusal = write.error();
+        assert!(matches!(refusal, Refusal::StaleCommand), "the error is {refusal:?}");
     }
 }
 
@@ -179,10 +182,10 @@ fn requests_for_the_wrong_store_peer_leader_term_or_epoch_are_refused_2b() {
     ];
     cluster.settle();
     let errors = cases.map(|c| c.try_recv().expect("answered").expect_err("refused"));
-    assert!(matches!(errors[0], Refusal::RegionNotFound { region_id: 999 }));
-    assert!(matches!(errors[1], Refusal::StoreNotMatch { .. }));
-    assert!(matches!(errors[2], Refusal::MismatchPeerId { .. }));
-    assert!(matches!(errors[3], Refusal::StaleCommand));
+    assert!(matches!(errors[0], Refusal::RegionNotFound { region_id: 999 }), "the error is {:?}", errors[0]);
+    assert!(matches!(errors[1], Refusal::StoreNotMatch { .. }), "the error is {:?}", errors[1]);
+    assert!(matches!(errors[2], Refusal::MismatchPeerId { .. }), "the error is {:?}", errors[2]);
+    assert!(matches!(errors[3], Refusal::StaleCommand), "the error is {:?}", errors[3]);
     for error in &errors[4..] {
         let wire = error.to_region_error().unwrap().epoch_not_match.unwrap();
         assert_eq!(wire.current_regions, [cluster.regions[0].clone()]);
@@ -203,10 +206,14 @@ fn keys_outside_of_the_region_and_entries_over_the_limit_are_refused_2b() {
     let answers = [vec![request], vec![clear], vec![put("k", &huge)]].map(|r| cluster.write(cluster.header(leader), r));
     cluster.settle();
     let errors = answers.map(|a| a.error());
-    assert!(matches!(&errors[0], Refusal::KeyNotInRegion { key, .. } if *key == beyond));
-    assert!(matches!(&errors[1], Refusal::KeyNotInRegion { .. }), "the end of the range is not in this region");
+    assert!(
+        matches!(&errors[0], Refusal::KeyNotInRegion { key, .. } if *key == beyond),
+        "the error is {:?}",
+        errors[0]
+    );
+    assert!(matches!(&errors[1], Refusal::KeyNotInRegion { .. }), "the range ends outside the region: {:?}", errors[1]);
     let wire = errors[2].to_region_error().unwrap().raft_entry_too_large.unwrap();
-    assert!(wire.entry_size > cluster.config.max_entry_bytes);
+    assert!(wire.entry_size > cluster.config.max_entry_bytes, "the reported size is {}", wire.entry_size);
     cluster.must_put("k", "fits");
 }
 

@@ -198,7 +198,7 @@ mod tests {
         let mut gc = LogGc::default();
         for (replicated, applied) in [(40, 60), (60, 40)] {
             let to = gc.compact_to(bounds(6, replicated, applied, 70), &config).expect("much may go");
-            assert!((30..=40).contains(&to), "{to}");
+            assert!((30..=40).contains(&to), "the result is {to} for replicated {replicated}, applied {applied}");
         }
         assert_eq!(gc.compact_to(bounds(6, 0, 60, 70), &config), None, "a new leader knows nobody's log yet");
         assert_eq!(gc.compact_to(bounds(41, 40, 60, 70), &config), None);
@@ -209,12 +209,16 @@ mod tests {
         let config = Config { log_gc_count_limit: 100, log_gc_size_limit: 1000, ..config(50) };
         let mut gc = LogGc::default();
         let mut cut = |bounds| gc.compact_to(bounds, &config).expect("it is too long");
-        assert!((11..=106).contains(&cut(bounds(6, 10, 106, 206))), "past what the slowest member has, and applied");
-        assert!((149..=206).contains(&cut(bounds(6, 150, 206, 206))), "what all have goes in any case");
+        let to = cut(bounds(6, 10, 106, 206));
+        assert!((11..=106).contains(&to), "past what the slowest member has, and applied: the result is {to}");
+        let to = cut(bounds(6, 150, 206, 206));
+        assert!((149..=206).contains(&to), "what all have goes in any case: the result is {to}");
         let heavy = LogBounds { bytes: 1000, ..bounds(6, 6, 26, 26) };
-        assert!((7..=26).contains(&cut(heavy)), "few entries, and many bytes");
+        let to = cut(heavy);
+        assert!((7..=26).contains(&to), "few entries, and many bytes: the result is {to}");
         let sending = LogBounds { needed_after: 12, ..heavy };
-        assert!((7..=12).contains(&cut(sending)), "what comes after a snapshot on its way stays");
+        let to = cut(sending);
+        assert!((7..=12).contains(&to), "what comes after a snapshot on its way stays: the result is {to}");
         assert_eq!(gc.compact_to(bounds(6, 5, 90, 400), &config), None, "it is not applied");
     }
 
