@@ -1,13 +1,7 @@
 //! Handles a Raft message for a region that has no peer on this store.
 //!
-//! | Situation | The message |
-//! |---|---|
-//! | A peer was created in the meantime | is delivered to it |
-//! | It is for a destroyed peer, or an earlier one | may get a response from the [`Tombstone`] |
-//! | A split is about to create the peer | is buffered if it is a vote request, and otherwise dropped |
-//! | Another region of the store overlaps its range | likewise: the store is behind on a split |
-//! | The store has too many uninitialised peers | is dropped |
-//! | Otherwise | creates an uninitialised peer |
+//! Invariants: a destroyed peer never returns, though its [`Tombstone`] may respond. A message creates no peer that a
+//! split on this store is known to create. A new peer is uninitialised, and the store limits their number.
 //!
 //! Only an initial message, which is a vote request or a first heartbeat, carries the region's range and can create a
 //! peer. Raft repeats dropped messages. The decision and the creation happen under the lock of the region map, like
@@ -51,7 +45,7 @@ pub(super) fn on_raft_message<E: Engine>(
         router.metrics().messages_dropped.inc();
         return Ok(None);
     }
-    // lab:begin 3B store::on_raft_message  hint="a late message gets the tombstone's response; on an overlap a vote is buffered and the rest dropped; else an initial message creates, counts and reaches an uninitialised peer"
+    // lab:begin 3B store::on_raft_message  hint="a destroyed peer never returns, and its tombstone responds for it; no peer is created in a range that the store has, and only a vote request for it is kept; a new peer is uninitialised, is counted and gets the initial message that created it"
     // A late message may overlap other regions if its sender missed a split. The tombstone must still respond.
     let is_late = !is_for_newer_peer(&message, record.as_ref());
     let awaits_split = !is_late

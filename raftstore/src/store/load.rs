@@ -97,7 +97,7 @@ fn finish_snapshot<E: Engine>(
 ///
 /// A Raft state without a log may belong to a newer, uninitialised peer, whose term and vote must be kept.
 fn clear_tombstone_log<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()> {
-    // lab:begin 3B store::clear_tombstone_log was=store::bury_again  hint="the destroyed peer's log and Raft state are durably gone; a Raft state with last index 0 and no log is kept"
+    // lab:begin 3B store::clear_tombstone_log was=store::bury_again  hint="the destroyed peer's log and Raft state are durably gone; a newer peer of the region never forgets its term or its vote"
     let raft = &context.engines.raft;
     let state: Option<RaftLocalState> = read(raft, Cf::Default, &keys::raft_state(region_id))?;
     let (start, end) = (keys::raft_log(region_id, 0), keys::raft_log(region_id, u64::MAX));

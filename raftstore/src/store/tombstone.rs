@@ -47,7 +47,7 @@ impl Tombstone {
 
     /// The response to a message for this region, if it needs one.
     pub fn answer(&self, message: &RaftMessage) -> Option<RaftMessage> {
-        // lab:begin 3B tombstone::answer  hint="only for a message to this peer with an older conf_ver: a non-member gets a tombstone message, and a member's vote request gets a rejection that names the removing entry as committed"
+        // lab:begin 3B tombstone::answer  hint="a sender that provably missed this peer's removal learns that it is no member itself or, when it campaigns, that the removing entry is committed"
         let (to, from) = (message.to_peer?, message.from_peer?);
         let sent = message.region_epoch.unwrap_or_default();
         if to.id != self.peer.id || sent.conf_ver == 0 || sent.conf_ver >= self.conf_ver {

@@ -70,7 +70,7 @@ impl View {
             // apply.
             return Self { ts: u64::MAX - 1, ..self.clone() }.check_lock(user_key, lock);
         }
-        // lab:begin 4B view::check_lock was=view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear. The chapter lists the cases"
+        // lab:begin 4B view::check_lock was=view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear"
         if self.ignores_locks
             || lock.start_ts > self.ts
             || matches!(lock.kind(), LockKind::Lock | LockKind::Pessimistic)

@@ -118,7 +118,7 @@ impl<E: Engine> Peer<E> {
         if to == self.peer.id && sent == own && !message.is_tombstone {
             return Verdict::Handle; // both know the same members
         }
-        // lab:begin 3B destroy::verdict  hint="a larger peer id or a newer tombstone message means Destroy, or CheckMembership from an unknown sender; late ones are dropped; a sender that was provably removed is told; the rest is handled"
+        // lab:begin 3B destroy::verdict  hint="only proof of this peer's removal destroys it, and an unknown sender's claim is checked first; a late message has no effect; a sender that was provably removed is told; no other message is lost"
         if to > self.peer.id {
             return match self.is_known_member(message.from_peer) {
                 true => Verdict::Destroy("a newer peer of the region replaces it on this store"),

@@ -1,14 +1,8 @@
 //! `CheckTxnStatus`: a client that meets a lock checks the transaction's status at its primary, and thereby rolls it
 //! back if it has expired.
 //!
-//! | State of the primary | Response | Changes |
-//! |---|---|---|
-//! | own lock, live | the lock, its TTL, and whether the caller may pass | may push `min_commit_ts` |
-//! | own lock, expired | rolled back | the rollback |
-//! | own lock, async commit | the lock and its TTL | |
-//! | committed | the commit timestamp | |
-//! | rolled back | rolled back | |
-//! | unknown | rolled back if requested or abandoned, else `TxnNotFound` | the rollback, if so |
+//! Invariant: a reported outcome is final, whichever requests of the transaction arrive later. An async-commit lock
+//! does not expire here, because its secondaries decide the outcome.
 //!
 //! `MinCommitTSPushed` lets the caller read past the transaction's locks. It may if the lock's `min_commit_ts` is above
 //! `caller_start_ts`, whichever request raised it, or if it reads the latest commit (`u64::MAX`). A writer sends 0, and
@@ -108,7 +102,7 @@ fn with_lock<R: Reader>(
         let (lock_ttl, lock_info) = (lock.ttl, Some(lock.info(request.primary_key.clone())));
         return Ok((CheckTxnStatusResponse { lock_ttl, lock_info, ..Default::default() }, Vec::new()));
     }
-    // lab:begin 4C check_txn_status::with_lock  hint="an expired lock is rolled back, or only removed if a pessimistic one is being resolved; a live one is reported, and a nonzero min_commit_ts is pushed above a reader's timestamp"
+    // lab:begin 4C check_txn_status::with_lock  hint="an expired lock is gone, and its transaction can never commit unless only a pessimistic lock was being resolved; a live one is reported, and cannot commit into the snapshot of a reader that may pass it"
     if lock.is_expired(request.current_ts) {
         if request.resolving_pessimistic_lock && lock.is_pessimistic() {
             txn.delete_lock(key);
@@ -137,7 +131,7 @@ fn without_lock<R: Reader>(
     mut txn: MvccTxn<'_, R>,
     key: &Key,
 ) -> Executed<CheckTxnStatusResponse> {
-    // lab:begin 4C check_txn_status::without_lock  hint="a recorded outcome is reported; an unknown transaction is an error without rollback_if_not_exist, and with it is rolled back, unless resolving_pessimistic_lock is set"
+    // lab:begin 4C check_txn_status::without_lock  hint="a recorded outcome is reported and never changes; an unknown transaction is rolled back only as the request's flags allow, and can then never commit"
     match decide::outcome(&txn, key)? {
         Some(TxnOutcome::Committed(commit_version)) => {
             return Ok((CheckTxnStatusResponse { commit_version, ..Default::default() }, Vec::new()));
