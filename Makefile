@@ -103,7 +103,7 @@ given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(
 takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
 # A path as one word for the shell, with a leading ~/ expanded.
 quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
-no_hints = $(if $(filter 0,$(HINTS)),--no-hints)
+help_options = $(if $(filter 0,$(HINTS)),--no-hints) $(if $(DETAIL),--detail $(call quoted,$(DETAIL)))
 first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
   { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
 
@@ -167,14 +167,14 @@ upgrade: setup-git ## add this release to the directory with your work, and keep
 	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
 
 .PHONY: blank
-blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
+blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0 DETAIL=full; LATER=1 includes the later projects)
 	@$(first_tools)
-	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
+	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(help_options) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
 
 .PHONY: handout
-handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
+handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 DETAIL=full TRACK=design RELEASE=2 LANGUAGE=go)
 	@$(first_tools)
-	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
+	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(help_options) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 # Other tools set SANDBOX in the environment, so only the command line counts.
 ifeq ($(origin SANDBOX),command line)

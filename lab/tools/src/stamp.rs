@@ -28,6 +28,9 @@ pub struct Stamp {
     /// The number of a design handout's release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub design: Option<usize>,
+    /// Whether its chapters include their companions, as with `DETAIL=full`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub full_detail: bool,
     /// The [`digest`] of each file.
     pub files: BTreeMap<String, String>,
 }
@@ -47,14 +50,22 @@ impl Stamp {
 
     /// Stamps the guided handout that was just written to `out`.
     #[cfg(feature = "full")]
-    pub fn write(out: &Path, through: Option<&str>) -> Result<()> {
-        Self { edition: EDITION, through: through.map(str::to_owned), design: None, files: BTreeMap::new() }.save(out)
+    pub fn write(out: &Path, through: Option<&str>, full_detail: bool) -> Result<()> {
+        Self {
+            edition: EDITION,
+            through: through.map(str::to_owned),
+            design: None,
+            full_detail,
+            files: BTreeMap::new(),
+        }
+        .save(out)
     }
 
     /// Stamps the design handout that was just written to `out`.
     #[cfg(feature = "full")]
     pub fn write_design(out: &Path, release: usize) -> Result<()> {
-        Self { edition: EDITION, through: None, design: Some(release), files: BTreeMap::new() }.save(out)
+        Self { edition: EDITION, through: None, design: Some(release), full_detail: false, files: BTreeMap::new() }
+            .save(out)
     }
 
     #[cfg(feature = "full")]

@@ -37,6 +37,9 @@ pub enum Command {
         /// Leave out the hints of `make hint`.
         #[arg(long)]
         no_hints: bool,
+        /// With `full`, the guided chapters also give each exercise's algorithm.
+        #[arg(long)]
+        detail: Option<String>,
         /// The output directory, which must be new or empty.
         #[arg(long)]
         out: PathBuf,
@@ -58,6 +61,9 @@ pub enum Command {
         /// Leave out the hints of `make hint`.
         #[arg(long)]
         no_hints: bool,
+        /// With `full`, the guided chapters also give each exercise's algorithm.
+        #[arg(long)]
+        detail: Option<String>,
         /// The output directory, which must be new or empty.
         #[arg(long)]
         out: PathBuf,
@@ -140,10 +146,12 @@ pub enum Command {
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Markers => markers::check(),
-        Command::Blank { project, and_later, no_hints, out } => {
-            handout::run_for_project(&project, and_later, &out, !no_hints).map(|()| print_next(&out))
+        Command::Blank { project, and_later, no_hints, detail, out } => {
+            let help = handout::Help::chosen(!no_hints, detail.as_deref())?;
+            handout::run_for_project(&project, and_later, &out, help).map(|()| print_next(&out))
         }
-        Command::Handout { track, through, release, language, no_hints, out } => {
+        Command::Handout { track, through, release, language, no_hints, detail, out } => {
+            let help = handout::Help::chosen(!no_hints, detail.as_deref())?;
             let refuse = |reason: &str| Err(Error::Usage(reason.to_owned()));
             let language = design::language::Language::named(&language)?;
             match (track, language) {
@@ -151,7 +159,10 @@ pub fn run(command: Command) -> Result<()> {
                 (Track::Guided, None) if release.is_some() => {
                     refuse("RELEASE needs TRACK=design; the guided track takes THROUGH")
                 }
-                (Track::Guided, None) => handout::run(&out, through.as_deref(), !no_hints).map(drop),
+                (Track::Guided, None) => handout::run(&out, through.as_deref(), help).map(drop),
+                (Track::Design, _) if help.full_detail => {
+                    refuse("omit DETAIL: only the guided track's chapters have it")
+                }
                 (Track::Design, None) if through.is_some() => {
                     refuse("THROUGH is for the guided track; the design track takes RELEASE")
                 }

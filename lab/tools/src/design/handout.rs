@@ -125,6 +125,7 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
     announce_later(track, release, &mut snapshot)?;
     let files = &mut snapshot.texts;
     subset::link_crates(files);
+    crate::markers::renamed::extract(files);
     for package in track.projects()?.into_iter().filter_map(|project| project.solution) {
         if files.contains_key(&format!("{package}/Cargo.toml")) {
             files.retain(|name, _| !name.starts_with(&format!("{package}/src/")));

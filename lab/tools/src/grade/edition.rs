@@ -200,7 +200,7 @@ impl Editions {
         let markers = &self.course(edition)?.markers;
         let submission = Submission::read(directory, markers);
         let lines = |code: &str| -> BTreeSet<String> {
-            let given = markers::skeleton(code);
+            let given = markers::skeleton(&markers::renamed::hidden(code));
             let lines = given.lines().take_while(|line| *line != "#[cfg(test)]");
             lines.filter(|line| !line.contains(markers::FIELDS)).map(|line| line.trim().to_owned()).collect()
         };

@@ -39,7 +39,7 @@ pub fn run(releases: &[String]) -> Result<()> {
         let through = Some(name.as_str()).filter(|it| *it != FULL);
         let projects = through.map_or(Ok(&labs.projects[..]), |it| partial::projects(&labs, it))?;
         tree::remove(&release)?;
-        let size = super::run(if solved == 0 { &work } else { &release }, through, true)?;
+        let size = super::run(if solved == 0 { &work } else { &release }, through, super::Help::DEFAULT)?;
         let limit = through.and(projects.last()).and_then(|last| limits.get(&last.id));
         if let Some(limit) = limit.filter(|limit| size.written > **limit) {
             return Err(Error::TestsFailed(format!("release {name} exceeds its limit of {limit} lines")));

@@ -39,7 +39,8 @@ pub fn page_problems(files: &Snapshot) -> BTreeSet<String> {
     let defined: BTreeSet<&str> = pages().flat_map(|(_, page)| defined_ids(page)).collect();
     let mut problems = BTreeSet::new();
     for (name, page) in pages() {
-        if !reached.contains(name) {
+        // `make hint` leads to the companions.
+        if !reached.contains(name) && !name.starts_with(crate::hints::DIRECTORY) {
             problems.insert(format!("{name} is not reachable from the README"));
         }
         if !reached.contains(GLOSSARY) && page.contains("glossary") {

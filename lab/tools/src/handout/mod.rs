@@ -37,9 +37,9 @@ use crate::{
     design,
     error::{Error, Result, at},
     grade::given,
-    hints,
+    hints::{self, companion},
     labs::{Labs, Project},
-    markers::{Markers, Region, blank, tag_of},
+    markers::{Markers, Region, blank, renamed, tag_of},
     release::FULL,
     snapshot::Snapshot,
     stamp::Stamp,
@@ -54,6 +54,29 @@ const README: &str = "lab/handout.md";
 
 /// Three lines, one behind the other.
 type Three = [String; 3];
+
+/// How much help a handout gives.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Help {
+    /// Whether it has the steps of `make hint`.
+    pub hints: bool,
+    /// Whether its chapters include their companions.
+    pub full_detail: bool,
+}
+
+impl Help {
+    const DEFAULT: Self = Self { hints: true, full_detail: false };
+
+    /// The help that `HINTS` and `DETAIL` select.
+    pub fn chosen(hints: bool, detail: Option<&str>) -> Result<Self> {
+        match detail {
+            None | Some("full") => Ok(Self { hints, full_detail: detail.is_some() }),
+            Some(other) => Err(Error::Usage(format!(
+                "DETAIL={other} is invalid; use DETAIL=full for chapters with the algorithms, or omit it"
+            ))),
+        }
+    }
+}
 
 /// The lines of Rust in a handout, with its tests and tools.
 #[derive(Default)]
@@ -74,37 +97,37 @@ impl Size {
 }
 
 /// Writes the full handout, or the release `through` a project, into the directory `out`, which must be new or empty.
-pub fn run(out: &Path, through: Option<&str>, with_hints: bool) -> Result<Size> {
-    let (size, summary) = generate(out, through, with_hints)?;
+pub fn run(out: &Path, through: Option<&str>, help: Help) -> Result<Size> {
+    let (size, summary) = generate(out, through, help)?;
     println!("{summary}");
     Ok(size)
 }
 
 /// Like [`run`], but returns the summary instead of printing it.
-pub fn generate(out: &Path, through: Option<&str>, with_hints: bool) -> Result<(Size, String)> {
-    let (labs, through) = (load(with_hints)?, through.filter(|it| !it.eq_ignore_ascii_case(FULL)));
-    write(&labs, &labs.projects, through.map(|it| partial::projects(&labs, it)).transpose()?, out)
+pub fn generate(out: &Path, through: Option<&str>, help: Help) -> Result<(Size, String)> {
+    let (labs, through) = (Labs::load()?, through.filter(|it| !it.eq_ignore_ascii_case(FULL)));
+    write(&labs, &labs.projects, through.map(|it| partial::projects(&labs, it)).transpose()?, help, out)
 }
 
 /// Writes the full handout with the solution of all projects except `id` and, with `and_later`, those after it.
-pub fn run_for_project(id: &str, and_later: bool, out: &Path, with_hints: bool) -> Result<()> {
-    let labs = load(with_hints)?;
+pub fn run_for_project(id: &str, and_later: bool, out: &Path, help: Help) -> Result<()> {
+    let labs = Labs::load()?;
     labs.project(id)?;
     let first = labs.projects.iter().position(|project| project.id == id).unwrap_or_default();
     let blank = if and_later { &labs.projects[first..] } else { &labs.projects[first..=first] };
-    write(&labs, blank, None, out).map(|(_, summary)| println!("{summary}"))
-}
-
-fn load(with_hints: bool) -> Result<Labs> {
-    let mut labs = Labs::load()?;
-    labs.handout.files.extend((!with_hints).then(|| hints::DIRECTORY.to_owned()));
-    Ok(labs)
+    write(&labs, blank, None, help, out).map(|(_, summary)| println!("{summary}"))
 }
 
 /// Writes a handout in which the exercises of `blank` are stubs. A partial one has only the projects of `release`.
-fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path) -> Result<(Size, String)> {
+fn write(
+    labs: &Labs,
+    blank: &[Project],
+    release: Option<&[Project]>,
+    help: Help,
+    out: &Path,
+) -> Result<(Size, String)> {
     subset::must_be_empty(out)?;
-    let (files, markers) = with_stubs(labs, blank, release)?;
+    let (files, markers) = with_stubs(labs, blank, release, help)?;
     files.write(out)?;
     subset::prune_lock_file(out)?;
     let lock = fs::read_to_string(out.join("Cargo.lock")).map_err(at(out.join("Cargo.lock")))?;
@@ -115,7 +138,7 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
     let projects = release.unwrap_or(blank);
     given::record(out)?;
     workflow::write(out, projects, workflow::RUST_CACHE)?;
-    Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()))?;
+    Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()), help.full_detail)?;
 
     let tags: Vec<String> = projects.iter().map(tag_of).collect();
     let stubs = markers.regions().filter(|region| tags.contains(&region.tag)).count();
@@ -125,8 +148,10 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
 }
 
 /// The files of such a handout, before formatting, and their exercises.
-fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>) -> Result<(Snapshot, Markers)> {
-    let files = with_solution(labs, release)?;
+fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>, help: Help) -> Result<(Snapshot, Markers)> {
+    let mut files = cut_to_release(without_withheld(labs, help)?, labs, release)?;
+    let earlier_names = renamed::extract(&mut files.texts);
+    files.texts.entry(renamed::FILE.to_owned()).or_insert(earlier_names);
     let (_, markers) = files.course()?;
     let blanked = |projects: &[Project]| {
         let tags: Vec<String> = projects.iter().map(tag_of).collect();
@@ -138,12 +163,20 @@ fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>) -> Re
 
 /// The files of the full handout or of a release, with the solution still in the exercises.
 pub fn with_solution(labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
-    cut_to_release(without_withheld(labs)?, labs, release)
+    cut_to_release(without_withheld(labs, Help::DEFAULT)?, labs, release)
 }
 
-/// The tree without the files and words that `labs.toml` withholds.
-fn without_withheld(labs: &Labs) -> Result<Snapshot> {
+/// The tree without the files and words that `labs.toml` withholds, and with the chosen help.
+fn without_withheld(labs: &Labs, help: Help) -> Result<Snapshot> {
     let (mut files, words) = (Snapshot::of_tree()?, &labs.handout.words);
+    if help.full_detail {
+        let companions =
+            files.texts.iter().filter_map(|(name, text)| Some((companion::chapter_of(name)?, text.clone())));
+        for (chapter, extra) in Vec::from_iter(companions) {
+            files.edit(&chapter, |text| Ok(companion::merged(text, &extra)))?;
+        }
+    }
+    files.retain(|name| help.hints || !name.starts_with(hints::DIRECTORY));
     files.retain(|name| !subset::is_listed(&labs.handout.files, name));
     if let Some(readme) = files.texts.remove(README) {
         files.texts.insert("README.md".to_owned(), readme.replace("](../", "]("));

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::{later, manifests, modules::Modules, ungraded, without_words};
 use crate::{
     error::{Error, Result},
+    hints::companion,
     labs::{Labs, Project},
     release::{FULL, guided_argument},
     snapshot::Snapshot,
@@ -92,7 +93,7 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     })?;
 
     let types = ungraded::types(files.texts.iter().filter(|(name, _)| name.ends_with(".rs")).map(|(_, code)| code));
-    let includes = |name: &str| releases.includes(projects, name);
+    let includes = |name: &str| releases.includes(projects, companion::chapter_of(name).as_deref().unwrap_or(name));
     let pages = linked(files, "docs/", |page| page.starts_with("docs/lab/") && includes(page) == Some(true));
     let pictures = linked(files, "docs/pictures/", |page| includes(page).unwrap_or(pages.contains(page)));
     files.retain(|name| includes(name).unwrap_or(pages.contains(name) || pictures.contains(name)));

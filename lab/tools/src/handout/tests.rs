@@ -30,7 +30,7 @@ fn a_word_matches_only_a_whole_name() {
 #[test]
 fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targets() {
     let labs = Labs::load().unwrap();
-    let mut files = without_withheld(&labs).unwrap();
+    let mut files = without_withheld(&labs, Help::DEFAULT).unwrap();
     // Reducing the code would take seconds for each release.
     files.retain(|name| !name.ends_with(".rs") && !name.contains("/Cargo.") || has_readme(name));
     let mut problems = inspect::page_problems(&cut_to_release(files.clone(), &labs, None).unwrap());
@@ -44,6 +44,23 @@ fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targ
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");
+}
+
+#[test]
+fn companions_come_with_their_chapters_as_hints_or_merged() {
+    let labs = Labs::load().unwrap();
+    for (hints, detail) in [(true, None), (false, Some("full"))] {
+        let mut files = without_withheld(&labs, Help::chosen(hints, detail).unwrap()).unwrap();
+        files.retain(|name| !name.ends_with(".rs") && !name.contains("/Cargo.") || has_readme(name));
+        let release = cut_to_release(files, &labs, Some(partial::projects(&labs, "2aa").unwrap())).unwrap();
+        let has = |page| release.texts.contains_key(&format!("{}{page}", hints::DIRECTORY));
+        assert_eq!(["2aa-elections.md", "2ab-replication.md"].map(has), [hints, false]);
+        let extra = fs::read_to_string(tree::root().join("lab/hints/2aa-elections.md")).unwrap();
+        let mut lines = extra.lines().skip_while(|it| !it.starts_with("##")).filter(|it| !it.contains(['[', ']']));
+        assert_eq!(lines.all(|it| release.texts["docs/lab/2aa-elections.md"].contains(it)), detail.is_some());
+        assert_eq!(inspect::page_problems(&release), [].into());
+    }
+    assert!(Help::chosen(true, Some("1")).unwrap_err().to_string().contains("use DETAIL=full"));
 }
 
 fn has_readme(manifest: &str) -> bool {
@@ -61,13 +78,16 @@ fn three_lines_of_a_piece_are_found_in_a_patch_too() {
 
 /// Generates a handout, which fails if it leaks, and checks that all its exercises are stubs.
 fn handout(labs: &Labs, release: Option<&[Project]>) -> Snapshot {
-    let (files, markers) = with_stubs(labs, &labs.projects, release).unwrap_or_else(|error| panic!("{error}"));
+    let (files, markers) =
+        with_stubs(labs, &labs.projects, release, Help::DEFAULT).unwrap_or_else(|error| panic!("{error}"));
     let pieces: BTreeMap<_, _> = markers.names().flat_map(|name| pieces_of(&files.texts[name])).collect();
     assert!(pieces.iter().all(|((tag, name), code)| is_stub(tag, name, code)));
     let tags: Vec<String> = release.unwrap_or(&labs.projects).iter().map(tag_of).collect();
     for region in Markers::load(labs).unwrap().regions().filter(|region| tags.contains(&region.tag)) {
         assert!(pieces.contains_key(&(region.tag.clone(), region.name.clone())), "{region:?} is missing");
+        assert!(markers.regions().any(|it| it.names().eq(region.names())), "{region:?} has lost a name");
     }
+    assert_eq!(markers.names().find(|name| files.texts[*name].contains("was=")), None);
     files
 }
 

@@ -1,6 +1,9 @@
 //! `make hint EXERCISE=name`: the contract of a guided exercise, and further hints one step at a time.
 //!
 //! The contract is in the exercise's marker. The steps are in `lab/hints`, which an instructor can leave out.
+//! The last step is the exercise's section in the companion of its chapter.
+
+pub mod companion;
 
 use std::fs;
 
@@ -89,21 +92,46 @@ fn steps(exercise: &Region) -> Result<Option<Vec<String>>> {
         return Ok(None);
     }
     let all = tree::read_toml::<HintsFile>(&name)?.exercise;
-    Ok(all.into_iter().find(|hints| hints.name == exercise.name).map(|hints| hints.steps))
+    let Some(hints) = all.into_iter().find(|hints| hints.name == exercise.name) else { return Ok(None) };
+    Ok(Some([hints.steps, algorithms(exercise)?].concat()))
+}
+
+/// The exercise's section in a companion, and then what later projects add to it.
+fn algorithms(exercise: &Region) -> Result<Vec<String>> {
+    let (quoted, mut steps) = (format!("`{}`", exercise.name), Vec::new());
+    for (project, page) in pages(DIRECTORY)? {
+        let (wanted, title) = match exercise.tag.to_lowercase().starts_with(&project) {
+            true => (format!("# {quoted}"), "The algorithm".to_owned()),
+            false => (format!("# Addition to {quoted}"), format!("What project {} adds", project.to_uppercase())),
+        };
+        for section in companion::sections(&fs::read_to_string(tree::root().join(&page)).map_err(at(&page))?) {
+            let (heading, text) = companion::parts(&section);
+            if heading.ends_with(&wanted) && !text.is_empty() {
+                steps.push(format!("{title}, from {page}:\n\n{}", text.replace("](../../", "](")));
+            }
+        }
+    }
+    Ok(steps)
+}
+
+/// The project or group and the path of each chapter or companion in a directory, in order.
+fn pages(directory: &str) -> Result<Vec<(String, String)>> {
+    let entries = fs::read_dir(tree::root().join(directory)).map_err(at(directory))?.flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let names = names.filter(|it| it.starts_with(char::is_numeric) && it.ends_with(".md"));
+    let mut pages =
+        Vec::from_iter(names.filter_map(|it| Some((it.split_once('-')?.0.to_owned(), format!("{directory}{it}")))));
+    pages.sort();
+    Ok(pages)
 }
 
 /// The page and line of the heading that names the exercise, in a chapter of its project.
 pub fn specification(exercise: &Region) -> Result<Option<String>> {
-    let directory = tree::root().join("docs/lab");
-    let entries = fs::read_dir(&directory).map_err(at(&directory))?.flatten();
-    let mut pages: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     let (tag, quoted) = (exercise.tag.to_lowercase(), format!("`{}`", exercise.name));
-    pages.retain(|page| page.split_once('-').is_some_and(|(prefix, _)| tag.starts_with(prefix)));
-    pages.sort();
-    for page in pages {
-        let text = fs::read_to_string(directory.join(&page)).map_err(at(directory.join(&page)))?;
+    for (_, page) in pages("docs/lab/")?.into_iter().filter(|(project, _)| tag.starts_with(project)) {
+        let text = fs::read_to_string(tree::root().join(&page)).map_err(at(&page))?;
         if let Some(index) = text.lines().position(|line| line.starts_with('#') && line.contains(&quoted)) {
-            return Ok(Some(format!("docs/lab/{page}:{}", index + 1)));
+            return Ok(Some(format!("{page}:{}", index + 1)));
         }
     }
     Ok(None)

@@ -28,3 +28,39 @@ fn an_exercise_is_found_by_the_end_of_its_name_and_a_wrong_name_gets_candidates(
     let error = find(&markers, "tick_elec").unwrap_err().to_string();
     assert!(error.starts_with("no exercise is called") && error.ends_with("2aa/election::tick_election"), "{error}");
 }
+
+#[test]
+fn every_exercise_of_a_companion_is_in_its_chapter_and_ends_the_hints() {
+    let (markers, mut checked) = (markers(), 0);
+    let read = |name: &str| fs::read_to_string(tree::root().join(name)).expect(name);
+    for (_, page) in pages(DIRECTORY).unwrap() {
+        let chapter = read(&companion::chapter_of(&page).unwrap());
+        for section in companion::sections(&read(&page)) {
+            let (heading, text) = companion::parts(&section);
+            let title = heading.trim_start_matches(['#', ' ']).trim_start_matches("Addition to ");
+            let Some(name) = title.strip_prefix('`').and_then(|it| it.strip_suffix('`')) else { continue };
+            assert!(chapter.lines().any(|line| line == heading), "the chapter of {page} lacks {heading}");
+            let is_last = |exercise: &Region| {
+                let steps = steps(exercise).unwrap().unwrap();
+                let at = steps.iter().position(|it| it.ends_with(&text.replace("](../../", "](")));
+                at.is_some_and(|at| steps[at + 1..].iter().all(|it| it.starts_with("What project")))
+            };
+            assert!(
+                text.is_empty() || markers.regions().filter(|it| it.name == name).any(is_last),
+                "{page}: {name} is not a last hint"
+            );
+            checked += 1;
+        }
+    }
+    assert!(checked > 0);
+}
+
+#[test]
+fn a_companions_sections_extend_or_follow_those_of_the_chapter() {
+    let page = |text: &str| text.replace('|', "\n\n") + "\n";
+    let chapter = page("# C|intro|## A|a|### x|```sh\n# code\n```|### y|## Z");
+    let extra =
+        page("# H|## First|## A|[l](../../docs/lab/l.md)|### x|[m](../../docs/m.md)|### New|## Mistakes|### New");
+    let all = "# C|intro|## First|## A|a|[l](l.md)|### x|```sh\n# code\n```|[m](../m.md)|### New|### y|## Mistakes|### New|## Z";
+    assert_eq!(companion::merged(&chapter, &extra), page(all));
+}

@@ -11,6 +11,7 @@
 //! | `parse.rs` | the markers of one file |
 //! | `helpers.rs` | the block for a student's imports and helper items |
 //! | `imports.rs` | the `use` declarations outside that block |
+//! | `renamed.rs` | the earlier names of exercises in a handout |
 //! | `tokens.rs` | identifiers and items of a student's code |
 //! | `blank.rs` | replaces exercises by stubs |
 //! | `check.rs` | `cargo x check-blanks`: such a copy compiles, and its tests show what is missing and nothing else |
@@ -21,6 +22,7 @@ pub mod check;
 pub mod helpers;
 pub mod imports;
 mod parse;
+pub mod renamed;
 pub mod tokens;
 
 use std::{
@@ -93,6 +95,8 @@ impl Markers {
             let text = fs::read_to_string(&path).map_err(at(&path))?;
             files.insert(name, text);
         }
+        let list = tree::read_if_present(&tree::root().join(renamed::FILE))?.unwrap_or_default();
+        files.insert(renamed::FILE.to_owned(), String::from_utf8_lossy(&list).into_owned());
         Self::of(labs, &files)
     }
 
@@ -103,7 +107,8 @@ impl Markers {
         let (mut seen, mut tags) = (BTreeSet::new(), BTreeSet::new());
         for (file, text) in files.iter().filter(|(name, text)| may_have_exercises(name) && text.contains("lab:")) {
             let at = |line: usize, what: &str| format!("{file}:{}: {what}", line + 1);
-            let (regions, unreadable) = parse::regions_of(text);
+            let (mut regions, unreadable) = parse::regions_of(text);
+            regions.iter_mut().for_each(|it| renamed::restore(it, files.get(renamed::FILE).map_or("", String::as_str)));
             problems.extend(unreadable.iter().map(|(line, what)| at(*line, what)));
             for region @ Region { tag, begin, .. } in &regions {
                 if region.is_exercise()

@@ -26,6 +26,7 @@ pub(crate) mod sources;
 pub(crate) mod summary;
 pub(crate) mod suspects;
 mod syntax;
+mod wrap;
 
 use std::{collections::BTreeSet, env, time::Duration};
 

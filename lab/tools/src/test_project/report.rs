@@ -11,6 +11,7 @@ use super::{
     settings,
     single::Outcome,
     sources::Sources,
+    wrap,
 };
 use crate::{
     error::{Error, Result},
@@ -57,7 +58,7 @@ fn lines(project: &Project, score: &Score, run: &Run, sources: &Sources) -> Resu
     let outcome = |test: &Test| run.of(&test.name).expect("invariant: every selected test has run");
     let results = Vec::from_iter(score.entries.iter().map(|it| (it.test, outcome(it.test))));
     let figures = results.iter().flat_map(|(_, outcome)| efficiency(outcome)).collect();
-    let mut sections = vec![table(&results, &score.points), figures];
+    let mut sections = vec![table(project, &results, &score.points), figures];
     let failures = results.iter().filter(|(_, outcome)| !outcome.passed);
     let mut failed: Vec<(&str, Complaint)> =
         failures.map(|(test, outcome)| (test.name.as_str(), complaint::read_with(&outcome.output, sources))).collect();
@@ -81,11 +82,16 @@ fn lines(project: &Project, score: &Score, run: &Run, sources: &Sources) -> Resu
         sections.extend([screen(project, name, &first), others_in_short(&failed), suspects]);
     }
     sections.retain(|section| !section.is_empty());
-    Ok(sections.join(&String::new()))
+    Ok(fitted(project, sections.join(&String::new())))
 }
 
-/// A line for each test, and a heading for each milestone.
-fn table(results: &[(&Test, Outcome)], points: &[u32]) -> Vec<String> {
+/// The lines, wrapped in a guided project.
+fn fitted(project: &Project, lines: Vec<String>) -> Vec<String> {
+    if project.is_design() { lines } else { lines.iter().flat_map(|it| it.split('\n')).map(wrap::wrapped).collect() }
+}
+
+/// A row for each test, and a heading for each milestone. A guided test has its title on a second line.
+fn table(project: &Project, results: &[(&Test, Outcome)], points: &[u32]) -> Vec<String> {
     let width = results.iter().map(|(test, _)| test.name.len()).max().unwrap_or_default();
     let (mut lines, mut points) = (Vec::new(), points.iter());
     for milestone in results.chunk_by(|(one, _), (next, _)| one.milestone == next.milestone) {
@@ -98,7 +104,13 @@ fn table(results: &[(&Test, Outcome)], points: &[u32]) -> Vec<String> {
         for ((Test { name, title, points, .. }, outcome), earned) in milestone.iter().zip(&mut points) {
             let mark = if outcome.passed { "pass" } else { "FAIL" };
             let seconds = outcome.took.as_secs_f64();
-            lines.push(format!("{earned:>4} of {points:<3} {mark} {seconds:>5.1} s  {name:<width$}  {title}"));
+            let result = format!("{earned:>4} of {points:<3} {mark} {seconds:>5.1} s");
+            match project.is_design() {
+                true => lines.push(format!("{result}  {name:<width$}  {title}")),
+                false => {
+                    lines.extend([format!("{result}  {name}"), format!("{}    {title}", " ".repeat(result.len()))])
+                }
+            }
         }
     }
     lines
@@ -125,8 +137,8 @@ pub fn first_failure(project: &Project, name: &str, outcome: &Outcome, tree: &Pa
     let complaint = complaint::read_with(&outcome.output, &sources);
     let suspects = name_suspects(project, &[(name, Some(&complaint))], &sources);
     let suspects = suspects.unwrap_or_else(|error| vec![error.to_string()]);
-    println!("{}\n", [screen(project, name, &complaint), suspects].concat().join("\n"));
-    println!("This is the first failure. The remaining tests still run, to total the points; press Ctrl-C to stop.\n");
+    println!("{}\n", fitted(project, [screen(project, name, &complaint), suspects].concat()).join("\n"));
+    println!("This is the first failure. The other tests still run, to total the points; press Ctrl-C to stop.\n");
 }
 
 /// Prints the verdict of the tests that ran before the cluster tests, if any did.
@@ -298,6 +310,14 @@ b failed:
 
 c failed: R-ELECT is violated";
         assert_eq!(shown, expected);
+    }
+
+    #[test]
+    fn a_guided_report_fits_the_terminal_with_all_its_values() {
+        let (name, values) = ("a".repeat(60), format!("{:?}", [777; 60]));
+        let shown = report("2b", &[(&name, None, &values), ("b", None, &"word ".repeat(30))]);
+        assert!(shown.lines().all(|line| line.chars().count() <= wrap::COLUMNS), "{shown}");
+        assert_eq!(shown.matches("777").count(), 60, "{shown}");
     }
 
     #[test]

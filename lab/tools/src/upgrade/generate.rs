@@ -6,7 +6,8 @@ use super::{Choice, journal::Journal};
 use crate::{
     design::{self, Track},
     error::{Error, Result},
-    handout, hints,
+    handout::{self, Help},
+    hints,
     labs::Labs,
     release,
     stamp::Stamp,
@@ -16,7 +17,7 @@ use crate::{
 /// A release of either track.
 #[derive(Debug, PartialEq)]
 pub enum Release {
-    Guided { through: String, with_hints: bool },
+    Guided { through: String, help: Help },
     Design(usize),
 }
 
@@ -33,7 +34,7 @@ pub fn run(work: &Path, choice: &Choice) -> Result<String> {
     let out = scratch.join("release");
     tree::remove(&out)?;
     match release {
-        Release::Guided { through, with_hints } => drop(handout::generate(&out, Some(&through), with_hints)?),
+        Release::Guided { through, help } => drop(handout::generate(&out, Some(&through), help)?),
         Release::Design(number) => drop(design::handout::generate(&out, number)?),
     }
     let report = super::run(&out, work)?;
@@ -53,7 +54,10 @@ pub fn select(old: &Stamp, choice: &Choice) -> Result<Release> {
             let next = next.map_or(release::FULL, |project| release::chapter_of(&project.id));
             Ok(Release::Guided {
                 through: choice.through.as_deref().unwrap_or(next).to_owned(),
-                with_hints: old.files.keys().any(|name| name.starts_with(hints::DIRECTORY)),
+                help: Help {
+                    hints: old.files.keys().any(|name| name.starts_with(hints::DIRECTORY)),
+                    full_detail: old.full_detail,
+                },
             })
         }
     }

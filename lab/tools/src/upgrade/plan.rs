@@ -13,7 +13,7 @@ use crate::{
     design,
     error::{Error, Result},
     grade::given,
-    markers::{self, Marked, Region, helpers, imports::Import},
+    markers::{self, Marked, Region, helpers, imports::Import, renamed},
     stamp::{self, Stamp},
     tree,
 };
@@ -157,8 +157,10 @@ impl Graded {
     /// Finds the student's code, and adds the files with code that has no new place to `kept`.
     fn collect(mine: &Files, new: &Files, kept: &mut BTreeMap<String, String>) -> Result<Self> {
         let mut places = BTreeMap::new();
+        let earlier_names = new.get(renamed::FILE).map(|it| String::from_utf8_lossy(it)).unwrap_or_default();
         for (file, contents) in new {
-            for region in markers::regions_in(code_of(file, contents)) {
+            for mut region in markers::regions_in(code_of(file, contents)) {
+                renamed::restore(&mut region, &earlier_names);
                 places.extend(region.names().map(|name| ((region.tag.clone(), name.clone()), (file, id(&region)))));
             }
         }

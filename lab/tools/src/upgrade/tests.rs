@@ -25,7 +25,7 @@ fn release(directory: PathBuf, through: Option<&str>, files: &[(&str, &str)]) ->
     for (name, text) in files.iter().chain(&[("labs.toml", "")]) {
         tree::write(&directory.join(name), text).unwrap();
     }
-    Stamp::write(&directory, through).unwrap();
+    Stamp::write(&directory, through, false).unwrap();
     directory
 }
 
@@ -35,9 +35,14 @@ impl Course {
         let directory = tempfile::tempdir().unwrap();
         let first = [("old/a.rs", &*exercise("get", STUB, "")), ("tests.rs", MODULES), ("page.md", "text\n")];
         let work = release(directory.path().join("my work"), Some("1"), &first);
-        let (moved, modules) =
-            (exercise("read was=get", "todo!(\"1: read\")", ""), MODULES.replace(";", ";\nmod two;"));
-        let second = [("b.rs", &*moved), ("tests.rs", &modules), ("page.md", "text\n"), ("two.rs", "fn two() {}\n")];
+        let (moved, modules) = (exercise("read", "todo!(\"1: read\")", ""), MODULES.replace(";", ";\nmod two;"));
+        let second = [
+            ("b.rs", &*moved),
+            ("tests.rs", &modules),
+            ("page.md", "text\n"),
+            ("two.rs", "fn two() {}\n"),
+            (crate::markers::renamed::FILE, "1 read get\n"),
+        ];
         let course =
             Self { next: release(directory.path().join("next release"), Some("2b"), &second), work, directory };
         if with_history {
@@ -80,7 +85,7 @@ impl Course {
     /// Upgrades, checks that the graded code has arrived, and returns the report.
     fn upgrade(&self) -> String {
         let report = run(&self.next, &self.work).unwrap();
-        assert_eq!(self.read("b.rs"), exercise("read was=get", "mine()", "fn mine() {}\n"));
+        assert_eq!(self.read("b.rs"), exercise("read", "mine()", "fn mine() {}\n"));
         assert!(!self.work.join("old").exists());
         report
     }

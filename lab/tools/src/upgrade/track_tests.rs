@@ -3,7 +3,10 @@
 use std::fs;
 
 use super::{generate::Release, *};
-use crate::{handout::partial, labs::Labs};
+use crate::{
+    handout::{Help, partial},
+    labs::Labs,
+};
 
 const RPC: &str = "lab/design/rpc/solution/src/lib.rs";
 const STORE: &str = "lab/design/store/solution/src/lib.rs";
@@ -51,7 +54,7 @@ fn a_design_upgrade_keeps_all_work_with_or_without_a_stamp() {
 fn the_other_track_and_an_earlier_release_are_refused() {
     let (first, second, guided) = (design_release(1, &[]), design_release(2, &[]), tempfile::tempdir().unwrap());
     write(guided.path(), &[("labs.toml", "")]);
-    Stamp::write(guided.path(), Some("1")).unwrap();
+    Stamp::write(guided.path(), Some("1"), false).unwrap();
     for (release, work, reason) in [
         (&first, &second, "already has more than release 1"),
         (&first, &guided, "is of the guided track, but"),
@@ -65,12 +68,22 @@ fn the_other_track_and_an_earlier_release_are_refused() {
 #[test]
 fn the_repository_selects_the_next_chapter_or_release() {
     let (labs, next) = (Labs::load().unwrap(), Choice::default());
-    let guided = |through: &str, with_hints| Release::Guided { through: through.to_owned(), with_hints };
-    let mut stamp = Stamp { edition: stamp::EDITION, through: Some("1".to_owned()), design: None, files: [].into() };
+    let guided =
+        |through: &str, on| Release::Guided { through: through.to_owned(), help: Help { hints: on, full_detail: on } };
+    let mut stamp = Stamp {
+        edition: stamp::EDITION,
+        through: Some("1".to_owned()),
+        design: None,
+        full_detail: false,
+        files: [].into(),
+    };
     for chapter in ["2a", "2b", "2c", "3a", "3b", "3c", "4", "5", "full", "full"] {
         assert_eq!(generate::select(&stamp, &next).unwrap(), guided(chapter, false));
         stamp.through = partial::projects(&labs, chapter).ok().map(|it| it.last().unwrap().id.clone());
     }
+    let handout = tempfile::tempdir().unwrap();
+    Stamp::write(handout.path(), None, true).unwrap();
+    stamp = Stamp::read(handout.path()).unwrap().unwrap();
     stamp.files.insert("lab/hints/1.toml".to_owned(), String::new());
     let through = Choice { through: Some("3".to_owned()), release: None };
     assert_eq!(generate::select(&stamp, &through).unwrap(), guided("3", true));
