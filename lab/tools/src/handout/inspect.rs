@@ -30,6 +30,8 @@ fn defined_ids(page: &str) -> impl Iterator<Item = &str> {
 pub fn page_problems(files: &Snapshot) -> BTreeSet<String> {
     // mdBook reads its table of contents itself.
     let (mut reached, mut waiting) = (BTreeSet::from(["docs/SUMMARY.md".to_owned()]), vec!["README.md".to_owned()]);
+    // `make hint` leads to the companions.
+    waiting.extend(files.names().filter(|name| name.starts_with(crate::hints::DIRECTORY)).cloned());
     while let Some(name) = waiting.pop() {
         if let Some(page) = files.texts.get(&name).filter(|_| name.ends_with(".md") && reached.insert(name.clone())) {
             waiting.extend(subset::links(&name, page));
@@ -39,8 +41,7 @@ pub fn page_problems(files: &Snapshot) -> BTreeSet<String> {
     let defined: BTreeSet<&str> = pages().flat_map(|(_, page)| defined_ids(page)).collect();
     let mut problems = BTreeSet::new();
     for (name, page) in pages() {
-        // `make hint` leads to the companions.
-        if !reached.contains(name) && !name.starts_with(crate::hints::DIRECTORY) {
+        if !reached.contains(name) {
             problems.insert(format!("{name} is not reachable from the README"));
         }
         if !reached.contains(GLOSSARY) && page.contains("glossary") {

@@ -94,7 +94,8 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
 
     let types = ungraded::types(files.texts.iter().filter(|(name, _)| name.ends_with(".rs")).map(|(_, code)| code));
     let includes = |name: &str| releases.includes(projects, companion::chapter_of(name).as_deref().unwrap_or(name));
-    let pages = linked(files, "docs/", |page| page.starts_with("docs/lab/") && includes(page) == Some(true));
+    let is_chapter = |page: &str| page.starts_with("docs/lab/") || companion::chapter_of(page).is_some();
+    let pages = linked(files, "docs/", |page| is_chapter(page) && includes(page) == Some(true));
     let pictures = linked(files, "docs/pictures/", |page| includes(page).unwrap_or(pages.contains(page)));
     files.retain(|name| includes(name).unwrap_or(pages.contains(name) || pictures.contains(name)));
 
