@@ -31,6 +31,9 @@ pub struct Stamp {
     /// Whether its chapters include their companions, as with `DETAIL=full`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub full_detail: bool,
+    /// Whether project 1 must be written without the given batch commands. An upgrade never changes this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bans_batch_calls: bool,
     /// The [`digest`] of each file.
     pub files: BTreeMap<String, String>,
 }
@@ -56,6 +59,7 @@ impl Stamp {
             through: through.map(str::to_owned),
             design: None,
             full_detail,
+            bans_batch_calls: true,
             files: BTreeMap::new(),
         }
         .save(out)
@@ -64,8 +68,15 @@ impl Stamp {
     /// Stamps the design handout that was just written to `out`.
     #[cfg(feature = "full")]
     pub fn write_design(out: &Path, release: usize) -> Result<()> {
-        Self { edition: EDITION, through: None, design: Some(release), full_detail: false, files: BTreeMap::new() }
-            .save(out)
+        Self {
+            edition: EDITION,
+            through: None,
+            design: Some(release),
+            full_detail: false,
+            bans_batch_calls: false,
+            files: BTreeMap::new(),
+        }
+        .save(out)
     }
 
     #[cfg(feature = "full")]
@@ -74,8 +85,12 @@ impl Stamp {
             let contents = fs::read(out.join(&name)).map_err(crate::error::at(out.join(&name)))?;
             self.files.insert(name.clone(), digest(&skeleton(&name, &contents)));
         }
-        let json = serde_json::to_string_pretty(&self).expect("invariant: strings can be serialised");
-        tree::write(&out.join(self.file()), &(json + "\n"))
+        tree::write(&out.join(self.file()), &self.to_json())
+    }
+
+    /// The text of its file.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string_pretty(self).expect("invariant: strings can be serialised") + "\n"
     }
 
     /// Its path in the handout.

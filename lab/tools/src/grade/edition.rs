@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::submission::{Submission, own_file};
+use super::submission::{Submission, own_file, stamp_of};
 use crate::{
     design,
     error::{Error, Result},
@@ -18,8 +18,7 @@ use crate::{
     labs::{Labs, Project, Test},
     markers::{self, Markers},
     snapshot::Snapshot,
-    stamp::{self, Stamp},
-    tree,
+    stamp, tree,
 };
 
 /// The last commit of edition 1. It also grades the handouts of earlier commits.
@@ -211,11 +210,6 @@ impl Editions {
         });
         Ok((markers.regions().filter(|region| submission.piece(region).is_some()).count(), files.sum()))
     }
-}
-
-/// The stamp of a submission, if it is intact and of this edition.
-fn stamp_of(submission: &Path) -> Option<Stamp> {
-    serde_json::from_str(&own_file(submission, stamp::FILE)?).ok().filter(|it: &Stamp| it.edition == stamp::EDITION)
 }
 
 fn has_no_exercises(submission: &Path) -> bool {

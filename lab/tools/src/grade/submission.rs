@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, fs, path::Path};
 
 use super::scope::Scope;
-use crate::markers::{self, Marked, Markers, Region, helpers, imports::Import, tokens};
+use crate::{
+    markers::{self, Marked, Markers, Region, helpers, imports::Import, tokens},
+    stamp::{self, Stamp},
+};
 
 /// The identifiers that graded code must not contain. With them it could end a test's process with success, or make the
 /// compiler read the grader's files and variables.
@@ -25,6 +28,9 @@ pub const FORBIDDEN: [&str; 11] = [
 /// would see them.
 pub const TEST_MACROS: [&str; 6] = ["assert", "assert_eq", "assert_ne", "matches", "panic", "unreachable"];
 
+/// The given functions that would do the work of project 1's exercises.
+const BATCH_COMMANDS: [&str; 3] = ["batch_delete", "batch_put", "batch_scan"];
+
 /// Bytes of a file with pieces, at the most.
 const LARGEST: u64 = 1 << 20;
 
@@ -37,6 +43,8 @@ pub struct Submission {
     /// The exercises and field blocks, by tag and name.
     pieces: BTreeMap<(String, String), Code>,
     files: BTreeMap<String, File>,
+    /// See [`Stamp::bans_batch_calls`]; false without a stamp.
+    bans_batch_calls: bool,
 }
 
 /// Code between two markers.
@@ -61,7 +69,8 @@ pub struct File {
 impl Submission {
     /// Reads those files of a directory that have markers in the given code.
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let mut submission = Self::default();
+        let bans_batch_calls = stamp_of(folder).is_some_and(|stamp| stamp.bans_batch_calls);
+        let mut submission = Self { bans_batch_calls, ..Self::default() };
         for (name, given) in markers.iter() {
             let Some(text) = marked_file(folder, name) else { continue };
             let (mut block, mut imports) = (helpers::code_of(&text), Vec::new());
@@ -109,6 +118,19 @@ impl Submission {
         self.file(name).map_or(Ok(""), |file| file.helpers.accepted(name, "the helper block", &TEST_MACROS))
     }
 
+    /// Why an exercise in the file `name` counts as unwritten, if it or that file's helpers use a banned batch command.
+    pub fn banned_call(&self, name: &str, region: &Region) -> Option<String> {
+        if !self.bans_batch_calls || region.tag != "1" {
+            return None;
+        }
+        [self.piece(region)?, &self.file(name)?.helpers].into_iter().find_map(|code| {
+            let mut identifiers = tokens::identifiers(&code.text).ok()?.into_iter();
+            let found = identifiers.find(|it| BATCH_COMMANDS.contains(&it.word.as_str()))?;
+            let (line, word, exercise) = (code.line + found.line, found.word, &region.name);
+            Some(format!("{name}:{line}: {exercise} counts as unwritten; write it without `{word}`"))
+        })
+    }
+
     /// Whether an exercise has been started.
     pub fn has_begun(&self, region: &Region) -> bool {
         self.piece(region).is_some_and(|code| !code.text.trim_start().starts_with("todo!("))
@@ -141,6 +163,11 @@ impl Code {
         }
         Ok(&self.text)
     }
+}
+
+/// The stamp of a submission, if it is intact and of this edition.
+pub fn stamp_of(submission: &Path) -> Option<Stamp> {
+    serde_json::from_str(&own_file(submission, stamp::FILE)?).ok().filter(|it: &Stamp| it.edition == stamp::EDITION)
 }
 
 /// A submission's file with exercises, which an earlier handout may have had elsewhere.

@@ -279,3 +279,36 @@ fn a_resumed_class_does_not_mix_scorings() {
     let errors = Vec::from_iter(["", r#", "scoring": "harm""#].into_iter().filter_map(resume));
     assert!(matches!(&errors[..], [error] if error.to_string().contains("was graded with scoring = ")), "{errors:?}");
 }
+
+#[test]
+fn a_batch_call_costs_its_exercise_only_in_project_1_and_only_if_the_stamp_bans_it() {
+    let labs = Labs::load().unwrap();
+    let markers = Markers::load(&labs).unwrap();
+    for command in ["put", "delete", "scan"] {
+        let directory = tempfile::tempdir().unwrap();
+        let (root, name) = (directory.path(), format!("storage/src/raw/{command}.rs"));
+        let (exercise, call) = (format!("raw::{command}"), format!("self.batch_{command}(ctx).await"));
+        let file = markers.iter().find(|(it, _)| *it == name).unwrap().1;
+        // The file's stubs in the grader's view, and the notes about it.
+        let graded = |id: &str, code: &str, block: &str| {
+            let text = file.with(|it| (it.name == exercise).then(|| code.to_owned()));
+            tree::write(&root.join(&name), &markers::helpers::appended(text, block)).unwrap();
+            let submission = Submission::read(root, &markers);
+            let view = View::new(&labs, labs.project(id).unwrap(), &markers, &submission).unwrap();
+            let stubs = view.files(&|_| true, |_, _| None)[&name].matches("todo!").count();
+            (stubs, Vec::from_iter(view.notes.into_iter().filter(|it| it.starts_with(&name))))
+        };
+        assert_eq!(graded("1", &call, ""), (0, vec![]), "no stamp");
+        tree::write(&root.join(stamp::FILE), r#"{"edition": 2, "through": null, "files": {}}"#).unwrap();
+        assert_eq!(graded("1", &call, ""), (0, vec![]), "an earlier stamp");
+
+        Stamp::write(root, None, false).unwrap();
+        let line = file.regions[0].begin + 2;
+        let note = format!("{name}:{line}: {exercise} counts as unwritten; write it without `batch_{command}`");
+        assert_eq!(graded("1", &call, ""), (1, vec![note]));
+        assert_eq!(graded("2b", &call, ""), (0, vec![]));
+        let helper = format!("fn own() {{ {call} }}\n");
+        assert_eq!(graded("1", "own()", &helper).0, file.regions.len());
+        assert_eq!(graded("1", &format!("log(\"{call}\") // {call}"), &format!("#[test]\n{helper}")), (0, vec![]));
+    }
+}

@@ -76,6 +76,13 @@ impl<'a> View<'a> {
                 sources.insert((region.tag.as_str(), region.name.as_str()), source);
             }
             helpers.insert(name, accepted(submission.accepted_helpers(name), is_own)?.unwrap_or_default());
+            // Such code works, so later projects still run on it.
+            for region in file.regions.iter().filter(|it| it.tag == tag_of(project)) {
+                if let Some(note) = submission.banned_call(name, region) {
+                    sources.insert((region.tag.as_str(), region.name.as_str()), Source::Stub);
+                    notes.push(note);
+                }
+            }
         }
         let lent = Vec::from_iter(due.iter().filter(|tag| lent.contains(tag)).cloned()).join(", ");
         if !lent.is_empty() {

@@ -79,7 +79,7 @@ pub fn command(work: &Path, choice: &Choice) -> Result<()> {
 pub fn run(release: &Path, work: &Path) -> Result<String> {
     let work = &find_work(release, work)?;
     let refuse = |why: String| Err(Error::Usage(format!("{why}; {USAGE}")));
-    let Some(new) = Stamp::read(release)? else { return refuse(format!("{} is not a handout", release.display())) };
+    let Some(mut new) = Stamp::read(release)? else { return refuse(format!("{} is not a handout", release.display())) };
     if is_design(work) != new.design.is_some() {
         let (theirs, ours) = if is_design(work) { ("design", "guided") } else { ("guided", "design") };
         return Err(Error::Usage(format!(
@@ -90,6 +90,8 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     let journal = Journal::lock(work)?;
     let resumed = journal.apply()?;
     let old = stamp_of(release, work)?;
+    // Work that was correct before the upgrade must keep its points.
+    new.bans_batch_calls = old.bans_batch_calls;
     match resumed {
         Some(report) if old == new => return Ok(report),
         report => print!("{}", report.unwrap_or_default()),
@@ -101,7 +103,8 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     if new.precedes(&old) {
         return refuse(format!("{} already has more than {}", work.display(), new.title()));
     }
-    let files = plan::read_release(release, &new)?;
+    let mut files = plan::read_release(release, &new)?;
+    files.insert(new.file().to_owned(), new.to_json().into_bytes());
     if old == new {
         return Ok(format!("{} already has {}\n", work.display(), new.title()));
     }

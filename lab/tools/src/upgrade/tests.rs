@@ -132,7 +132,7 @@ fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history() {
         course.commit();
         assert_eq!(
             tree::files_of(&course.work).unwrap(),
-            ["b.rs", stamp::FILE, "labs.toml", "page.md", "tests.rs", "two.rs"]
+            ["b.rs", stamp::FILE, "lab/renamed.txt", "labs.toml", "page.md", "tests.rs", "two.rs"]
         );
     }
 }
@@ -277,5 +277,17 @@ fn a_renamed_workflow_replaces_the_old_one_even_if_that_was_edited() {
         let report = run(&next, &work).unwrap();
         assert!(report.contains(old) && !work.join(old).exists() && work.join(new).exists(), "{report}");
         assert_eq!(work.join(tree::KEPT).exists(), text == "edited\n");
+    }
+}
+
+#[test]
+fn an_upgrade_neither_adds_nor_lifts_the_ban_on_batch_calls() {
+    for bans_batch_calls in [false, true] {
+        let course = Course::new(false);
+        let stamp_like = |root: &Path| Stamp { bans_batch_calls, ..Stamp::read(root).unwrap().unwrap() }.to_json();
+        course.write(stamp::FILE, &stamp_like(&course.work));
+        course.upgrade();
+        assert_eq!(course.read(stamp::FILE), stamp_like(&course.next));
+        assert!(course.upgrade().contains("already has"));
     }
 }

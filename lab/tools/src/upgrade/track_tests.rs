@@ -75,6 +75,7 @@ fn the_repository_selects_the_next_chapter_or_release() {
         through: Some("1".to_owned()),
         design: None,
         full_detail: false,
+        bans_batch_calls: false,
         files: [].into(),
     };
     for chapter in ["2a", "2b", "2c", "3a", "3b", "3c", "4", "5", "full", "full"] {

@@ -32,6 +32,13 @@ pub fn stamp(source: &Path, work: &Path) -> Result<Option<Stamp>> {
     let last = releases.iter().rposition(|files| files.keys().any(|name| name.ends_with("/project.toml") && has(name)));
     Ok(last.map(|last| {
         let files = releases.into_iter().take(last + 1).flatten().filter(|(name, _)| tree::is_inside(name)).collect();
-        Stamp { edition: EDITION, through: None, design: Some(last + 1), full_detail: false, files }
+        Stamp {
+            edition: EDITION,
+            through: None,
+            design: Some(last + 1),
+            full_detail: false,
+            bans_batch_calls: false,
+            files,
+        }
     }))
 }
