@@ -47,6 +47,10 @@ impl Tombstone {
 
     /// The response to a message for this region, if it needs one.
     pub fn answer(&self, message: &RaftMessage) -> Option<RaftMessage> {
+        // An uninitialised peer knew no members, and would tell a member that it was removed.
+        if self.members.is_empty() {
+            return None;
+        }
         // lab:begin 3B tombstone::answer  hint="a sender that provably missed this peer's removal learns that it is no member itself or, when it campaigns, that the removing entry is committed"
         let (to, from) = (message.to_peer?, message.from_peer?);
         let sent = message.region_epoch.unwrap_or_default();
@@ -127,7 +131,12 @@ mod tests {
     #[test]
     fn who_has_missed_a_split_is_told_so() {
         let epoch = |conf_ver, version| Some(RegionEpoch { conf_ver, version });
-        let region = Region { id: 1, region_epoch: epoch(7, 3), ..Default::default() };
+        let region = Region {
+            id: 1,
+            region_epoch: epoch(7, 3),
+            peers: vec![Peer { id: 4, ..Default::default() }],
+            ..Default::default()
+        };
         let (to, from) = (Peer { id: 2, ..Default::default() }, Peer { id: 3, ..Default::default() });
         let tombstone = Tombstone::new(&region, to, (9, 9));
         let (to_peer, from_peer) = (Some(to), Some(from));

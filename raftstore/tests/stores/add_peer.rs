@@ -214,3 +214,39 @@ fn a_peer_that_was_never_initialised_goes_only_when_it_was_removed_3b() {
     cluster.tick(50);
     assert_eq!(state(&mut cluster, fourth), Some(PeerState::Tombstone), "its id never comes back");
 }
+
+#[test]
+fn the_tombstone_of_an_uninitialised_peer_does_not_destroy_a_lagging_member() {
+    let (mut cluster, leader) = with_config(Config { max_leader_missing_ticks: 30, ..Config::default() });
+    cluster.must_put("a", "1");
+    let lagging = region(&mut cluster).peers.iter().map(|peer| peer.store_id).find(|store| *store != leader).unwrap();
+    let [fourth, fifth, sixth] = [(); 3].map(|()| cluster.add_store());
+    cluster.lost = Box::new(move |message| {
+        message.to_peer.is_some_and(|to| to.store_id == fifth)
+            && message.message.as_ref().is_some_and(|inner| inner.snapshot.is_some())
+    });
+    for voter in [peer(700, fourth), peer(701, fifth)] {
+        must_change(&mut cluster, change(ADD, voter));
+        cluster.tick(5);
+    }
+    // The uninitialised peer sees a conf_ver that the lagging member misses, and is then removed.
+    cluster.isolated.insert(lagging);
+    must_change(&mut cluster, change(LEARN, peer(702, sixth)));
+    cluster.tick(5);
+    let removed = must_change(&mut cluster, change(REMOVE, peer(701, fifth)));
+    cluster.reports.known.lock().unwrap().insert(removed.id, removed);
+    cluster.tick(70);
+    assert_eq!(state(&mut cluster, fifth), Some(PeerState::Tombstone));
+
+    // The member campaigns, and hears only from the tombstone.
+    cluster.isolated.clear();
+    cluster.lost = Box::new(move |message| {
+        message.to_peer.is_some_and(|to| to.store_id == lagging)
+            && message.from_peer.is_some_and(|from| from.store_id != fifth)
+    });
+    cluster.tick(70);
+    assert_eq!(state(&mut cluster, lagging), Some(PeerState::Normal));
+    cluster.lost = Box::new(|_| false);
+    cluster.tick(30);
+    assert_caught_up(&mut cluster, lagging, &["a"]);
+}
