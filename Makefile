@@ -144,9 +144,21 @@ $(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
 .PHONY: hint
-hint: setup-rust ## show the contract of an exercise, and further hints in steps (EXERCISE=election::tick_election STEP=2)
+hint: setup-rust ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=election::tick_election STEP=2)
 	@$(first_tools)
-	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=election::tick_election)) $(if $(STEP),--step $(STEP))
+	@$(xtask) $(if $(EXERCISE),hint $(EXERCISE),hunt-hint) $(if $(STEP),--step $(STEP))
+
+.PHONY: hunt
+hunt: setup-rust ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
+	@$(first_tools)
+	@$(xtask) hunt $(or $(PROJECT),$(error PROJECT is required. Example: make hunt PROJECT=2a OUT=dir)) \
+	  $(if $(SEED),--seed $(SEED)) $(if $(filter 0,$(HINTS)),--no-hints) \
+	  --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make hunt PROJECT=2a OUT=dir)))
+
+.PHONY: test-hunt
+test-hunt: setup-rust ## in that copy: show what a client saw, or replay a seed (SEED=7 SHRINK=1 ONLY=fault:3,...)
+	$(call takes,SEED SHRINK ONLY)
+	@$(xtask) test-hunt $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(ONLY),--only $(ONLY))
 
 .PHONY: replay-test
 replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft PROGRAM=command)
@@ -319,6 +331,10 @@ check-editions: setup-grading ## check that the grader gives every point to the 
 .PHONY: check-plain
 check-plain: setup-grading ## check that the grader gives a second solution every point, or that the graded tests detect mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1 QUICK=1)
 	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(if $(QUICK),--quick) $(PROJECTS)
+
+.PHONY: check-hunts
+check-hunts: setup-rust ## check on both solutions that every bug hunt fails, and passes without its bug (PROJECTS="2a 3b")
+	@$(xtask) check-hunts $(PROJECTS)
 
 .PHONY: check-mutation
 check-mutation: setup-rust ## mutate a reference solution mechanically, and check that the graded tests detect 95 % of the mutants (PROJECTS="2aa design-raft" QUICK=1 FULL=1 ONLY=log:: TEST=name)

@@ -42,9 +42,21 @@ test-project%: ## run the graded tests of a project or group, as in test-project
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) $(if $(EXERCISE),test-exercise $* $(EXERCISE),test-project $* $(if $(TEST),--only $(TEST)))
 
 .PHONY: hint
-hint: setup ## show the contract of an exercise, and further hints in steps (EXERCISE=raw::get STEP=2)
+hint: setup ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=raw::get STEP=2)
 	@$(first_tools)
-	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=raw::get)) $(if $(STEP),--step $(STEP))
+	@$(xtask) $(if $(EXERCISE),hint $(EXERCISE),hunt-hint) $(if $(STEP),--step $(STEP))
+
+.PHONY: hunt
+hunt: setup ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
+	@$(first_tools)
+	@$(xtask) hunt $(or $(PROJECT),$(error PROJECT is required. Example: make hunt PROJECT=2a OUT=dir)) \
+	  $(if $(SEED),--seed $(SEED)) $(if $(filter 0,$(HINTS)),--no-hints) \
+	  --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make hunt PROJECT=2a OUT=dir)))
+
+.PHONY: test-hunt
+test-hunt: setup ## in that copy: show what a client saw, or replay a seed (SEED=7 SHRINK=1 ONLY=fault:3,...)
+	$(call takes,SEED SHRINK ONLY)
+	@$(xtask) test-hunt $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(ONLY),--only $(ONLY))
 
 .PHONY: replay-test
 replay-test: setup ## rerun one graded test with a given seed, and show all its output (TEST=raw_get_1 SEED=7 SEEDS=0..9)

@@ -12,6 +12,8 @@ mod grade;
 #[cfg(feature = "full")]
 mod handout;
 mod hints;
+#[cfg(feature = "guided")]
+mod hunt;
 pub mod labs;
 mod markers;
 #[cfg(feature = "upkeep")]
@@ -98,11 +100,18 @@ pub enum Command {
     },
     #[command(flatten)]
     Student(student::Command),
+    #[cfg(feature = "guided")]
+    #[command(flatten)]
+    Hunt(hunt::Command),
 }
 
 /// Runs a command.
 pub fn run(command: Command) -> error::Result<()> {
+    #[cfg(feature = "guided")]
+    hunt::admit(&command)?;
     match command {
+        #[cfg(feature = "guided")]
+        Command::Hunt(command) => hunt::run(command),
         Command::TestProject { id, only, milestone } => test_project::run(&id, &only, milestone),
         Command::TestExercise { id, exercise } => test_project::run_exercise(&id, &exercise),
         Command::Student(command) => student::run(tree::root(), &student::labs()?, command),

@@ -124,6 +124,11 @@ pub enum Command {
         #[arg(long, requires = "mistakes")]
         quick: bool,
     },
+    /// Check on both solutions that clients see the bug of every hunt, and that its seeds pass without the bug.
+    CheckHunts {
+        /// The projects to check (default: all).
+        projects: Vec<String>,
+    },
     /// Check that the design projects' tests accept the reference solutions, and score typical mistakes by their harm.
     #[cfg(feature = "upkeep")]
     CheckDesign {
@@ -185,6 +190,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::CheckGrading => grade::hostile::check(),
         Command::CheckEditions { projects } => grade::check::run(projects),
         Command::CheckHandouts { releases } => handout::check::run(&releases),
+        Command::CheckHunts { projects } => crate::hunt::check::run(&projects),
         Command::CheckBlanks { projects, earlier } => markers::check::run(&projects, earlier.as_deref()),
         Command::CheckPlain { projects, mistakes: true, quick } => plain::check_mistakes(&projects, quick),
         Command::CheckPlain { projects, .. } => grade::check::second_solution(projects),

@@ -65,8 +65,19 @@ pub struct Failure {
 /// Runs `steps`. If they fail, panics with a failing history from which no run of adjacent steps can be removed.
 ///
 /// `run` must accept every subsequence of `steps`.
-pub fn check_steps<S: Clone>(test: &str, seed: u64, mut steps: Vec<S>, run: impl Fn(&[S]) -> Result<(), Failure>) {
-    let Err(mut failure) = run(&steps) else { return };
+pub fn check_steps<S: Clone>(test: &str, seed: u64, steps: Vec<S>, run: impl Fn(&[S]) -> Result<(), Failure>) {
+    let Err(failure) = run(&steps) else { return };
+    let (_, failure) = shortest(steps, failure, run);
+    let (reason, history) = (failure.reason, failure.history.join("\n  "));
+    panic!("{reason}\nreplay: make replay-test TEST={test} SEEDS={seed}\nshortest history found:\n  {history}");
+}
+
+/// Shrinks `steps`, which end in `failure`.
+pub fn shortest<S: Clone>(
+    mut steps: Vec<S>,
+    mut failure: Failure,
+    run: impl Fn(&[S]) -> Result<(), Failure>,
+) -> (Vec<S>, Failure) {
     // Some steps can only be removed together, such as a prewrite and the commit that releases its lock.
     let mut count = 1;
     while count < steps.len() {
@@ -80,6 +91,5 @@ pub fn check_steps<S: Clone>(test: &str, seed: u64, mut steps: Vec<S>, run: impl
         }
         count = if steps.len() < length { 1 } else { count + 1 };
     }
-    let (reason, history) = (failure.reason, failure.history.join("\n  "));
-    panic!("{reason}\nreplay: make replay-test TEST={test} SEEDS={seed}\nshortest history found:\n  {history}");
+    (steps, failure)
 }

@@ -186,12 +186,17 @@ impl Simulation {
     /// The first violation of an invariant. The trace stays in the simulation.
     pub fn run(&mut self) -> Result<Report, Failure> {
         let outcome = capture(|| self.run_to_end()).unwrap_or_else(|panic| Err(self.panicked(panic)));
-        outcome.map_err(|broken| self.failure(broken))
+        let seen = |broken| if self.checks_only_clients() { self.as_seen_by_clients(broken) } else { broken };
+        outcome.map_err(|broken| self.failure(seen(broken)))
     }
 
     fn run_to_end(&mut self) -> Result<Report, Broken> {
         while self.phase != RunPhase::Done {
             self.run_event()?;
+            // Ending soon after a wrong response keeps the trace short, and makes shrinking fast.
+            if self.checks_only_clients() && self.step.is_multiple_of(1000) {
+                self.check_history()?;
+            }
         }
         hooks::check_end(self)?;
         self.check_history()?;
@@ -261,8 +266,9 @@ impl Simulation {
         self.true_time.store(self.clock.now().as_micros(), Ordering::Relaxed);
         self.step += 1;
         self.trace.begin_step(self.step, self.clock.now());
-        if self.step > STEP_LIMIT {
-            let details = format!("the run exceeded {STEP_LIMIT} steps after {} of virtual time", self.clock.now());
+        let limit = if self.settings.hunt.is_some() { super::hunt::STEP_LIMIT } else { STEP_LIMIT };
+        if self.step > limit {
+            let details = format!("the run exceeded {limit} steps after {} of virtual time", self.clock.now());
             return Err(Broken { kind: FailureKind::Resource, id: "STEPS", details });
         }
         self.current = cause;

@@ -198,12 +198,14 @@ impl Simulation {
         self.scheduler.register(id, incarnation, self.clock.now().as_micros() / 1000);
         self.send_features(id);
         hooks::on_store_started(self, id);
-        self.check_applied_state(id)?;
-        self.check_logs_on_disk(id)?;
-        self.check_log_owners(id)?;
-        self.check_loaded(id)?;
-        self.check_ids(id)?;
-        self.check_stray_data(id)?;
+        if !self.checks_only_clients() {
+            self.check_applied_state(id)?;
+            self.check_logs_on_disk(id)?;
+            self.check_log_owners(id)?;
+            self.check_loaded(id)?;
+            self.check_ids(id)?;
+            self.check_stray_data(id)?;
+        }
         let first = self.rng.within(1..=tick);
         self.push_in(first, Event::Tick { store: id, incarnation });
         self.after_step(id, &[])

@@ -22,7 +22,7 @@
 //! | `faults.rs`, `admin.rs`, `members.rs` | crashes and partitions; splits; conf changes and leader transfers |
 //! | `checks/` | the invariants of stores and regions |
 //! | `finish.rs`, `stuck.rs` | parts 2 to 4, and the report of a run that makes no progress |
-//! | `lab.rs`, `campaign.rs`, `shrink.rs`, `playground/` | the ways to drive a simulation |
+//! | `lab.rs`, `campaign.rs`, `hunt.rs`, `shrink.rs`, `playground/` | the ways to drive a simulation |
 //!
 //! A call of `hooks::…` enters the extensions, which no graded test uses.
 
@@ -35,6 +35,7 @@ pub(crate) mod driver;
 pub(crate) mod event;
 mod faults;
 pub(crate) mod finish;
+pub mod hunt;
 pub mod lab;
 pub mod members;
 mod playground;

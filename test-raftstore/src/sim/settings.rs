@@ -56,6 +56,8 @@ pub struct Settings {
     pub config: Option<(Config, Layout)>,
     /// Whether a test supplies all faults and requests, instead of the seed.
     pub scripted: bool,
+    /// What a bug hunt checks, if this is one. It has the stores of a scripted run, but draws faults and requests.
+    pub(crate) hunt: Option<super::hunt::Checks>,
     /// The command that runs it again, if it is none of the usual ones.
     pub replay: Option<String>,
     /// The extensions that are switched on.
@@ -84,6 +86,7 @@ impl Settings {
             clock_drift: None,
             config: None,
             scripted: false,
+            hunt: None,
             replay: None,
             #[cfg(not(core_only))]
             ext: Default::default(),

@@ -124,6 +124,9 @@ impl Simulation {
         hooks::on_setup(&mut simulation, &store_ids, &mut plan);
         simulation.create_stores(&store_ids, &regions, &mut setup);
         simulation.create_clients(clients);
+        if simulation.settings.hunt.is_some() {
+            simulation.plan_hunt();
+        }
         if simulation.settings.scripted {
             return simulation;
         }

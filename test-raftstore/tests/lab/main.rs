@@ -2,6 +2,7 @@
 //! they run on: `ENGINE=rocksdb make test-project2b`.
 
 mod harness;
+mod hunt;
 mod project2b;
 mod project2c;
 mod project3b;

@@ -80,10 +80,10 @@ mod tests {
     use super::*;
     use crate::trace::Field;
 
-    /// Appends the text of every row to the page, and marks the rows whose text does not fit into them.
+    /// Appends the text of every row to the page, and marks the highlighted rows and those whose text does not fit.
     const LIST_ROWS: &str = "<script type=module>
         const fits = row => row.scrollHeight <= row.clientHeight && row.lastChild.scrollWidth <= row.lastChild.clientWidth;
-        const rows = [...document.querySelectorAll('#rows li')].map(row => `[${fits(row) ? '' : 'cut: '}${row.lastChild.textContent}]`);
+        const rows = [...document.querySelectorAll('#rows li')].map(row => `[${fits(row) ? '' : 'cut: '}${row.lastChild.textContent}]${row.matches('.marked') ? ' cause' : ''}`);
         document.body.append(rows.join(''));
         </script>";
 
@@ -93,6 +93,10 @@ mod tests {
         let request = format!("prewrite {}", ["a long key"; 30].join(", "));
         let mut trace = Trace::new(100);
         (1..=5).for_each(|store| _ = trace.record(0, "start", store, 0, Vec::new()));
+        for store in [2, 4] {
+            let crash = trace.record(0, "crash", store, 0, Vec::new());
+            trace.record(crash, "start", store, 0, vec![("incarnation", 2.into())]);
+        }
         let text = |text: &str| ("what", Field::from(text.to_owned()));
         let sent = trace.record(0, "send", CLIENT, 0, vec![text(&request), ("to", 2.into())]);
         let arrived = trace.record(sent, "deliver", 2, 0, vec![("from", CLIENT.into())]);
@@ -113,6 +117,7 @@ mod tests {
         for shown in [
             &format!("[client 3: sends to store 2: {request}]"),
             &format!("[store 2: receives from client 3: {request}]"),
+            "[store 2: restarts (incarnation 2)] cause[store 4: crashes][store 4: restarts (incarnation 2)][",
             "[store 2: writes a lock]",
             "[client 3: misses a message from store 2 (the link is cut): done]",
             "<span title=\"client 3\"",

@@ -27,6 +27,8 @@ pub mod campaign;
 pub mod check;
 pub mod contract;
 pub mod group;
+#[cfg(test)]
+mod hunt;
 pub mod invariants;
 
 pub use sim_kit::panics;

@@ -34,7 +34,7 @@ const TRIMMED: [&str; 7] = [
 ];
 
 /// The features of those crates whose code is removed.
-const FEATURES_OFF: [&str; 6] = ["full", "grpc", "grpc-client", "grpc-server", "tester", "upkeep"];
+const FEATURES_OFF: [&str; 7] = ["full", "grpc", "grpc-client", "grpc-server", "guided", "tester", "upkeep"];
 
 /// The rules that the Makefile includes once they are released.
 const CLUSTER_TARGETS: &str = "lab/design/cluster/targets.mk";

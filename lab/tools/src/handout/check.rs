@@ -15,9 +15,15 @@ use crate::{
 };
 
 /// The other commands of a partial handout, each with the project after which it must work.
-const TOOLS: [(&str, &str); 5] = [
+const TOOLS: [(&str, &str); 6] = [
     ("1", "make replay-test TEST=raw_get_1"),
     ("2ac", "make check-contract"),
+    (
+        "2ac",
+        "rm -rf ../hunt && make hunt PROJECT=2a OUT=../hunt && cd ../hunt && unset CARGO_TARGET_DIR \
+         && (! make test-hunt) | grep 'FAIL hunt' && make hint | grep 'Hint 1' && ! make test-project2a \
+         && cp -r ../work/raft-core . && make test-hunt | grep Solved",
+    ),
     ("2b", "bash scripts/playground.sh build"),
     ("3a", "make sim-raft SEEDS=0..5"),
     ("3c", "make sim replay SEEDS=0..2 SEED=1"),

@@ -38,6 +38,7 @@ use crate::{
     error::{Error, Result, at},
     grade::given,
     hints::{self, companion},
+    hunt,
     labs::{Labs, Project},
     markers::{Markers, Region, blank, renamed, tag_of},
     release::FULL,
@@ -136,6 +137,7 @@ fn write(
         subset::format(out)?;
     }
     let projects = release.unwrap_or(blank);
+    hunt::source::hand_out(out, labs, release.unwrap_or(&labs.projects), help.hints)?;
     given::record(out)?;
     workflow::write(out, projects, workflow::RUST_CACHE)?;
     Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()), help.full_detail)?;

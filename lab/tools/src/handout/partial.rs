@@ -11,6 +11,7 @@ use super::{later, manifests, modules::Modules, ungraded, without_words};
 use crate::{
     error::{Error, Result},
     hints::companion,
+    hunt,
     labs::{Labs, Project},
     release::{FULL, guided_argument},
     snapshot::Snapshot,
@@ -99,7 +100,8 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     let pictures = linked(files, "docs/pictures/", |page| includes(page).unwrap_or(pages.contains(page)));
     files.retain(|name| includes(name).unwrap_or(pages.contains(name) || pictures.contains(name)));
 
-    let graded = projects.iter().flat_map(|project| &project.tests).map(|test| test.name.clone()).collect();
+    let graded = projects.iter().flat_map(|project| &project.tests).map(|test| test.name.clone());
+    let graded = graded.chain([hunt::workload::TEST.to_owned()]).collect();
     let (mut kept, mut used, off) = (BTreeMap::new(), BTreeSet::new(), &releases.features_off);
     for directory in files.texts.keys().filter_map(|name| name.strip_suffix("/Cargo.toml")) {
         let mut modules = Modules { available: &files.texts, off, found: BTreeMap::new() };

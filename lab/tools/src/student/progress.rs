@@ -131,6 +131,8 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if let Some((project, _)) = projects.iter().zip(&rows).find(|(_, row)| row.2 == "stale") {
         page += &format!("stale: the code has changed since some tests ran; run `make {}`\n", project.make_target());
     }
+    #[cfg(feature = "guided")]
+    let page = page + &crate::hunt::offers(&lab.root, lab.labs, |it| Results::load(lab, it).points(it) == it.points())?;
     Ok(format!("{page}\n{}", outlook(lab, chosen)?))
 }
 

@@ -13,7 +13,7 @@ mod assertion;
 #[cfg(feature = "tester")]
 pub mod built_in;
 pub(crate) mod complaint;
-mod guard;
+pub(crate) mod guard;
 pub(crate) mod losses;
 mod programs;
 mod progress;
@@ -26,7 +26,7 @@ pub(crate) mod sources;
 pub(crate) mod summary;
 pub(crate) mod suspects;
 mod syntax;
-mod wrap;
+pub(crate) mod wrap;
 
 use std::{collections::BTreeSet, env, time::Duration};
 

@@ -9,8 +9,10 @@
 //! | `plan.rs` | generates transactions and steps |
 //! | `commands.rs` | sends the requests that write, and checks their responses |
 //! | `reads.rs` | checks gets, scans and the stored records |
+//! | `hunt.rs` | runs one history for a bug hunt |
 
 mod commands;
+mod hunt;
 mod plan;
 mod reads;
 
@@ -26,12 +28,15 @@ const KEYS: [&str; 4] = ["a", "ab", "b", "c"];
 pub fn check(seed: u64) {
     for mut random in Random::for_histories(seed) {
         let (plans, steps) = plan::generate(&mut random);
-        check_steps("random_histories_4c", seed, steps, |steps| {
-            let mut history = History { fixture: Fixture::new(), now: 0, txns: BTreeMap::new(), log: Vec::new() };
-            let outcome = steps.iter().try_for_each(|step| history.step(&plans, *step));
-            outcome.and_then(|()| history.check_records()).map_err(|reason| Failure { reason, history: history.log })
-        });
+        check_steps("random_histories_4c", seed, steps, |steps| run(&plans, steps, true));
     }
+}
+
+fn run(plans: &[Plan], steps: &[Step], checks_records: bool) -> Result<(), Failure> {
+    let mut history = History { fixture: Fixture::new(), now: 0, txns: BTreeMap::new(), log: Vec::new() };
+    let outcome = steps.iter().try_for_each(|step| history.step(plans, *step));
+    let outcome = outcome.and_then(|()| if checks_records { history.check_records() } else { Ok(()) });
+    outcome.map_err(|reason| Failure { reason, history: history.log })
 }
 
 /// How far a transaction has come on one key, according to the responses.

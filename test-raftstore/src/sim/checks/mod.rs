@@ -36,6 +36,9 @@ use crate::view::PeerKey;
 impl Simulation {
     /// Looks for holes in the logs of a store.
     pub(crate) fn check_logs_on_disk(&mut self, store: u64) -> Result<(), Broken> {
+        if self.checks_only_clients() {
+            return Ok(());
+        }
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let states = sim_store.region_states();
         let hole = in_use(&states).into_iter().find_map(|region| sim_store.check_log_on_disk(region.id).err());
@@ -44,6 +47,9 @@ impl Simulation {
 
     /// Checks the records of a store's regions, unless they are those that were checked last. Returns them.
     pub(crate) fn check_regions(&mut self, store: u64) -> Result<Records, Broken> {
+        if self.checks_only_clients() {
+            return Ok(Records::default());
+        }
         let Some(sim_store) = self.stores.get_mut(&store) else { return Ok(Records::default()) };
         let states = sim_store.region_states();
         let last = sim_store.checked.replace(states.clone());

@@ -103,6 +103,8 @@ pub struct Client {
     pub rng: SeededRng,
     /// What it is doing.
     pub current: Option<Current>,
+    /// Whether all operations that it draws are scans.
+    pub only_scans: bool,
     /// What it has to do, if it is scripted; a client without a script draws its operations.
     pub script: Option<VecDeque<Errand>>,
     /// What it has to do for a test; nothing else is drawn then.
@@ -126,6 +128,7 @@ impl Client {
             id,
             rng,
             current: None,
+            only_scans: false,
             script: None,
             work: None,
             drawn: 0,
@@ -162,7 +165,8 @@ impl Client {
         }
         let group = self.rng.below(workload.keys.len() as u64) as usize;
         let key = self.rng.pick(&workload.keys[group])?.clone();
-        Some(match self.rng.below(100) {
+        let roll = if self.only_scans { 99 } else { self.rng.below(100) };
+        Some(match roll {
             0..35 => Operation::Get { key },
             35..68 => Operation::Put { key, value: self.pad(value) },
             68..76 => Operation::Delete { key },

@@ -6,6 +6,7 @@ use raftstore::WriteCommand;
 use super::{Current, Reply, covers, read, read_from, write_request, written};
 use crate::cluster::driver::header;
 use crate::history::{Answer, OperationId, Outcome};
+use crate::rng::SeededRng;
 use crate::sim::checks::acknowledgement::PriorValue;
 use crate::sim::checks::reads::check_read;
 use crate::sim::checks::retries::{check_refusals, means_no_leader};
@@ -14,6 +15,7 @@ use crate::sim::event::Event;
 use crate::sim::external::External;
 use crate::sim::finish::RunPhase;
 use crate::sim::hooks;
+use crate::sim::hunt;
 use crate::sim::settings::{InjectedBug, NOMINAL_TICK};
 use crate::sim::world::{CallId, Node, StoreAnswer};
 use crate::verdict::FailureKind;
@@ -27,12 +29,17 @@ impl Simulation {
     pub(crate) fn on_client_next(&mut self, id: u64) -> Result<(), Broken> {
         let drawing = self.phase.clients_draw();
         let Some(client) = self.clients.get_mut(&id) else { return Ok(()) };
-        let idle = self.settings.scripted && client.work.is_none();
+        let idle = self.settings.scripted && self.settings.hunt.is_none() && client.work.is_none();
         if client.current.is_some() || idle || (client.script.is_none() && !drawing) {
             return Ok(());
         }
+        if self.settings.hunt.is_some() && client.script.is_none() {
+            // An operation stays the same when shrinking removes those before it.
+            client.rng = SeededRng::stream(self.seed, &format!("operation {id}.{}", client.drawn));
+        }
         let operation = client.next_operation(&self.workload, &self.scheduler, &self.history);
         let Some(operation) = operation else { return Ok(()) };
+        let operation = if self.settings.hunt.is_some() { hunt::shorten(operation) } else { operation };
         if client.script.is_none() {
             client.drawn += 1;
             if !self.gate.admits(External::Operation { client: id, number: client.drawn }) {
@@ -46,7 +53,8 @@ impl Simulation {
         self.current = 0;
         let fields = vec![("client", id.into()), ("operation", (number as u64).into()), ("what", text.into())];
         self.note("invoke", 0, 0, fields);
-        self.push_in(OPERATION_TIMEOUT, Event::Deadline { client: id, operation: number });
+        let timeout = self.settings.hunt.map_or(OPERATION_TIMEOUT, |_| hunt::TIMEOUTS[id as usize % 2]);
+        self.push_in(timeout, Event::Deadline { client: id, operation: number });
         self.on_client_call(id, number)
     }
 
@@ -136,7 +144,7 @@ impl Simulation {
             let running = self.stores.get(&store).filter(|sim_store| sim_store.incarnation == incarnation);
             let running = running.and_then(|sim_store| sim_store.running.as_ref());
             let alive = running.is_some_and(|running| !running.failing);
-            if matches!(answer, StoreAnswer::Dropped) && alive {
+            if matches!(answer, StoreAnswer::Dropped) && alive && !self.checks_only_clients() {
                 let details = format!("store {store} dropped the callback of {} without calling it", call.describe());
                 return Err(Broken { kind: FailureKind::Contract, id: "S-CB-ONCE", details });
             }
@@ -144,7 +152,9 @@ impl Simulation {
                 let details = format!("store {store}: {details}");
                 return Err(Broken::safety("S-ANSWER", details));
             }
-            if let StoreAnswer::Read(Ok(read)) = &answer {
+            if let StoreAnswer::Read(Ok(read)) = &answer
+                && !self.checks_only_clients()
+            {
                 check_read(read).map_err(|details| {
                     let details = format!("store {store}: {details}");
                     Broken::safety("S-READ-REGION", details)

@@ -79,6 +79,7 @@ impl Simulation {
 
     /// Checks a polled peer. Returns its key if it has changed, so that Raft's invariants must be checked too.
     fn check_polled(&mut self, Polled { key, observed, checked }: Polled) -> Result<Option<PeerKey>, Broken> {
+        let checked = if self.checks_only_clients() { Ok(()) } else { checked };
         checked.and_then(|()| self.check_size(key)).map_err(|(id, details)| {
             let details = format!("store {} region {}: {details}", key.store, key.region);
             Broken::safety(id, details)
@@ -229,9 +230,11 @@ impl Simulation {
             Ok(lent) => lent,
             Err(error) => return self.on_fatal(store, Stage::Raft, error),
         };
-        self.invariants.check(&self.view, &[changed, &lent].concat(), &Disks([&self.stores, &self.lost]))?;
+        if !self.checks_only_clients() {
+            self.invariants.check(&self.view, &[changed, &lent].concat(), &Disks([&self.stores, &self.lost]))?;
+        }
         let outbox = self.stores.get(&store).map(|store| store.outbox.clone()).unwrap_or_default();
-        if let Some(details) = outbox.broken() {
+        if let Some(details) = outbox.broken().filter(|_| !self.checks_only_clients()) {
             return Err(Broken::safety("R-PROMISE", details));
         }
         let messages = outbox.take();

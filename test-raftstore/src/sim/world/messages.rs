@@ -30,7 +30,9 @@ impl Simulation {
             id: "STORE-ERROR",
             details: format!("store {from} region {region}: sent {} with an invalid entry: {what}", kind.as_str_name()),
         })?;
-        self.invariants.hear(region, &Said::with(from_peer.id, inner))?;
+        if !self.checks_only_clients() {
+            self.invariants.hear(region, &Said::with(from_peer.id, inner))?;
+        }
         let fate = self.transmit(from, to, &message);
         let mut fields = vec![
             ("to", to.into()),

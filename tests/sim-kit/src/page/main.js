@@ -53,7 +53,7 @@ function pick(id) {
   const one = event(id);
   if (!one) return;
   picked = id;
-  marked = new Set(thread(one).map(other => other.id));
+  marked = new Set(causes(one).map(other => other.id));
   // Of a client's operation, the region that it was about.
   region = [...marked].map(event).find(other => regions.includes(other.region))?.region ?? region;
   history.replaceState(null, '', `#event=${id}&region=${region}`);

@@ -16,6 +16,7 @@ function showMoment(one) {
     el('p', {}, words(one)),
     ...list('Causes', because.filter(other => other.kind !== 'poll' && other.kind !== 'end of poll'), 8),
     isCut ? el('small', {}, 'Earlier causes are older than this trace.') : '',
+    ...list('Last restarts of these stores', causes(one).filter(other => other !== one && !because.includes(other)), 10),
     ...list('Effects', next, 6));
 }
 

@@ -47,6 +47,13 @@ for (const one of events) {
 
 const isDown = (store, id) => outages.get(store)?.some(({ from, to }) => from <= id && id < to) ?? false;
 
+/** The thread of an event, and for each store on it the last restart with its crash: they decided what the store still knew. */
+function causes(one) {
+  const direct = thread(one);
+  const restarts = direct.flatMap(({ store, id }) => outages.get(store)?.findLast(({ to }) => to <= id) ?? []);
+  return [...new Set([...direct, ...restarts.flatMap(({ from, to }) => [event(to), event(from)])])].sort((a, b) => b.id - a.id);
+}
+
 /** How many of a sorted list come up to an id. */
 function upTo(list, id, of) {
   let [low, high] = [0, list.length];

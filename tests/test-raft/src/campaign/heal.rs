@@ -18,7 +18,7 @@ const EXCHANGES: usize = 200;
 
 impl Campaign {
     /// Ends all faults, and checks that the group elects, commits and applies.
-    pub(super) fn heal(&mut self) -> Result<(), Violation> {
+    pub(crate) fn heal(&mut self) -> Result<(), Violation> {
         self.end_faults()?;
         let timeout = self.mix.config.election_tick;
         let mut leader = None;

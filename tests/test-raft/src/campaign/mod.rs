@@ -63,7 +63,7 @@ impl Campaign {
         Campaign::with(seed, rng, mix, &Options::default())
     }
 
-    fn with(seed: u64, rng: Rng, mix: Mix, options: &Options) -> Self {
+    pub(crate) fn with(seed: u64, rng: Rng, mix: Mix, options: &Options) -> Self {
         let trace = if options.in_words { Trace::in_words() } else { Trace::default() };
         let world = World::new(&mix.configs(), &mix.founders(), options.breakage, trace);
         Campaign { seed, rng, mix, world }
