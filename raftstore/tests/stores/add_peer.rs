@@ -85,7 +85,8 @@ fn a_region_of_one_grows_although_its_first_messages_are_lost_3b() {
     });
     must_change(&mut cluster, change(ADD, peer(700, fourth)));
     cluster.tick(20);
-    assert!(*lost.lock().unwrap() >= 10);
+    let sent = *lost.lock().unwrap();
+    assert!(sent >= 10, "the stores sent only {sent} messages");
     cluster.must_put("b", "2");
     cluster.tick(3);
     assert_caught_up(&mut cluster, fourth, &["a", "b"]);
@@ -133,7 +134,8 @@ fn a_store_that_gets_a_peer_again_keeps_its_incarnations_apart_3b() {
     assert_eq!(state(&mut cluster, store), Some(PeerState::Normal));
     let router = cluster.store(store).parts.as_ref().unwrap().router.clone();
     let id = cluster.regions[0].id;
-    assert!(router.statuses().iter().any(|status| status.region.id == id && status.peer.id == 700));
+    let peers = Vec::from_iter(router.statuses().iter().map(|status| (status.region.id, status.peer.id)));
+    assert!(peers.contains(&(id, 700)), "the (region, peer) ids on store {store} are {peers:?}");
     cluster.must_put("c", "3");
     cluster.tick(3);
     assert_caught_up(&mut cluster, store, &["a", "b", "c"]);

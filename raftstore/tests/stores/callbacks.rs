@@ -94,7 +94,8 @@ fn a_write_that_waits_for_the_disk_is_refused_as_soon_as_its_leader_is_deposed_2
     poll(&mut cluster);
     let second = cluster.write(header.clone(), vec![put("a", "3")]);
     poll(&mut cluster);
-    assert!(first.take().is_none() && second.take().is_none());
+    assert!(first.take().is_none());
+    assert!(second.take().is_none());
     let of_a_later_leader = message(&cluster, leader % 3 + 1, header.peer, 1);
     cluster.store(leader).parts.as_ref().unwrap().router.raft_message(of_a_later_leader);
     poll(&mut cluster);

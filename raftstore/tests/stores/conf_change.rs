@@ -89,7 +89,11 @@ fn every_member_and_the_scheduler_learn_of_a_removal_at_once_3b() {
         assert_eq!(router.meta().lock().region(after.id), Some(&after), "S-META-AGREE");
     }
     let heartbeats = cluster.reports.regions.lock().unwrap();
-    assert!(heartbeats.iter().any(|heartbeat| heartbeat.region.as_ref() == Some(&after)));
+    assert!(
+        heartbeats.iter().any(|heartbeat| heartbeat.region.as_ref() == Some(&after)),
+        "no heartbeat has {after:?}; the last has {:?}",
+        heartbeats.iter().rev().find_map(|heartbeat| heartbeat.region.as_ref())
+    );
 }
 
 #[test]
@@ -176,7 +180,7 @@ fn a_learner_has_the_data_and_no_say_3b() {
     assert!(alone.take().is_none());
     cluster.isolated.clear();
     cluster.tick(5);
-    assert!(alone.take().expect("decided").is_ok());
+    alone.take().expect("decided").expect("the write must succeed");
     let after = must_change(&mut cluster, change(ADD, peer));
     assert!(roles(&after).iter().all(|(_, role)| *role == PeerRole::Voter), "{:?}", after.peers);
     assert_eq!(epoch(&after), (3, 1));

@@ -135,16 +135,19 @@ fn nothing_is_applied_behind_the_own_removal_3b() {
     cluster.settle();
     let behind = cluster.write(header, vec![put("b", "2")]);
     cluster.tick(3);
-    assert!(removal.take().is_none() && behind.take().is_none());
+    assert!(removal.take().is_none());
+    assert!(behind.take().is_none());
     // The one that goes hears of both at once, when its leader has applied them.
     cluster.lazy = [gone].into();
     cluster.settle();
     cluster.store(gone).parts.as_mut().unwrap().apply_workers[0].round().unwrap();
     let kv = cluster.store(gone).engines.kv.clone();
-    assert!(kv.get(Cf::Raw, b"b").unwrap().is_none() && kv.get(Cf::Raw, b"a").unwrap().is_none());
+    assert_eq!(kv.get(Cf::Raw, b"b").unwrap(), None);
+    assert_eq!(kv.get(Cf::Raw, b"a").unwrap(), None);
     cluster.lazy.clear();
     cluster.settle();
-    assert!(removal.take().unwrap().is_ok() && behind.take().unwrap().is_ok());
+    removal.given().expect("the removal must succeed");
+    behind.given().expect("the write after it must succeed");
     let peer = cluster.header(gone).peer;
     assert_destroyed(&mut cluster, gone, peer);
     assert!(cluster.must_get("b").is_some());
@@ -365,7 +368,8 @@ fn nobody_waits_for_a_peer_that_is_gone_3b() {
     let write = cluster.write(header.clone(), vec![put("a", "2")]);
     let read = cluster.read(header.clone());
     cluster.settle();
-    assert!(write.take().is_none() && read.take().is_none());
+    assert!(write.take().is_none());
+    assert!(read.take().is_none());
     let younger = Peer { id: 500, ..header.peer };
     let wanted = message(&cluster, leader % 3 + 1, younger, 3);
     deliver(&mut cluster, leader, wanted);

@@ -202,7 +202,7 @@ fn a_scan_that_began_before_a_split_sees_the_region_as_it_was_3b() {
 
     cursor.next();
     while cursor.valid() {
-        assert!(cursor.value().starts_with(b"before"));
+        assert!(cursor.value().starts_with(b"before"), "the earlier read sees {}", cursor.value().escape_ascii());
         seen.push(cursor.key().to_vec());
         cursor.next();
     }
@@ -251,7 +251,7 @@ fn a_snapshot_for_a_peer_that_was_replaced_since_is_dropped_3b() {
     cluster.carry(&late, late.from_peer.unwrap().store_id, fourth).unwrap();
     deliver_late(&mut cluster);
     assert_eq!(restored(&mut cluster).0, 0);
-    assert!(living(&mut cluster, fourth).is_empty());
+    assert_eq!(living(&mut cluster, fourth), Vec::<u64>::new());
     cluster.lost = Box::new(|_| false);
     cluster.tick(20);
     assert_eq!(restored(&mut cluster), (1, Some(701)));
@@ -359,6 +359,7 @@ fn entries_that_come_with_the_end_are_not_written_behind_it_3b() {
     assert!(cluster.store(gone).parts.as_mut().unwrap().apply_workers[0].round().unwrap() > 0);
     cluster.lazy.clear();
     cluster.settle();
-    assert!(removal.take().unwrap().is_ok() && behind.take().unwrap().is_ok());
+    removal.given().expect("the removal must succeed");
+    behind.given().expect("the write after it must succeed");
     assert_destroyed(&mut cluster, gone, peer);
 }

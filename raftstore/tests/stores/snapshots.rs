@@ -4,7 +4,7 @@ use prost::Message;
 use proto::metapb::Peer;
 use proto::raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage, RegionLocalState};
 use raftstore::{Config, Error, keys, snapshot::SnapshotDir, store::Layout};
-use storage::{Cf, Engine, Reader};
+use storage::{Cf, Cursor, Engine, Reader};
 
 use crate::common::{Cluster, delete};
 
@@ -50,6 +50,23 @@ pub fn same_data(cluster: &mut Cluster, a: u64, b: u64) -> bool {
     a.same_data(&b, &Cf::DATA)
 }
 
+/// Names the first key in which two stores differ.
+fn assert_same_data(cluster: &mut Cluster, store: u64, leader: u64) {
+    let (store_kv, leader_kv) = (cluster.store(store).engines.kv.clone(), cluster.store(leader).engines.kv.clone());
+    for cf in Cf::DATA {
+        for kv in [&store_kv, &leader_kv] {
+            let mut cursor = kv.cursor(cf, None, None).unwrap();
+            cursor.seek_to_first();
+            while cursor.valid() {
+                let key = cursor.key();
+                let (value, expected) = (store_kv.get(cf, key).unwrap(), leader_kv.get(cf, key).unwrap());
+                assert_eq!(value, expected, "store {store} differs from its leader in {cf:?} {}", key.escape_ascii());
+                cursor.next();
+            }
+        }
+    }
+}
+
 pub fn region_state(cluster: &mut Cluster, store: u64) -> PeerState {
     let region = cluster.regions[0].id;
     let value = cluster.store(store).engines.kv.get(Cf::Raft, &keys::region_state(region)).unwrap().unwrap();
@@ -71,7 +88,7 @@ pub fn caught_up(cluster: &mut Cluster, away: u64, leader: u64) {
 fn a_store_that_missed_too_much_gets_a_snapshot_and_follows_again_2c() {
     for layout in [Layout::default(), Layout { log_writer: false, ..Layout::default() }] {
         let (mut cluster, away, leader) = one_falls_behind(layout);
-        assert!(!same_data(&mut cluster, away, leader));
+        assert!(!same_data(&mut cluster, away, leader), "store {away} was cut off, but has the data of store {leader}");
         cluster.isolated.clear();
         caught_up(&mut cluster, away, leader);
         assert_eq!(restored(&mut cluster, away), 1);
@@ -83,7 +100,7 @@ fn a_store_that_missed_too_much_gets_a_snapshot_and_follows_again_2c() {
         cluster.crash(other, 0);
         cluster.must_put("later", "v");
         cluster.tick(4);
-        assert!(same_data(&mut cluster, away, leader));
+        assert_same_data(&mut cluster, away, leader);
         // And it comes back with what it has.
         cluster.crash(away, 0);
         cluster.start(away);
@@ -92,7 +109,7 @@ fn a_store_that_missed_too_much_gets_a_snapshot_and_follows_again_2c() {
         cluster.must_put("last", "v");
         let leader = cluster.leader().unwrap();
         cluster.tick(4);
-        assert!(same_data(&mut cluster, away, leader));
+        assert_same_data(&mut cluster, away, leader);
         assert_eq!(restored(&mut cluster, away), 0);
     }
 }

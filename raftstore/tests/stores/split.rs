@@ -207,7 +207,7 @@ fn an_entry_with_the_epoch_before_a_split_is_refused_when_it_is_applied_3b() {
     }
     for store in 1..=3 {
         let kv = cluster.store(store).engines.kv.clone();
-        assert!(kv.get(Cf::Raw, b"x").unwrap().is_none());
+        assert_eq!(kv.get(Cf::Raw, b"x").unwrap(), None);
         assert_eq!(kv.get(Cf::Raw, b"a").unwrap().unwrap(), b"1"[..]);
     }
 }

@@ -45,7 +45,11 @@ fn a_region_that_grows_too_large_is_split_until_all_parts_are_within_the_limits_
     assert!(sizes.iter().all(|size| *size <= 3_000), "{sizes:?}");
     assert!(sizes.len() <= 14, "not more than need be: {sizes:?}");
     let heartbeats = cluster.reports.regions.lock().unwrap();
-    assert!(heartbeats.iter().any(|heartbeat| heartbeat.approximate_keys > 0 && heartbeat.approximate_size > 0));
+    assert!(
+        heartbeats.iter().any(|heartbeat| heartbeat.approximate_keys > 0 && heartbeat.approximate_size > 0),
+        "the keys and size in the last heartbeat are {:?}",
+        heartbeats.last().map(|heartbeat| (heartbeat.approximate_keys, heartbeat.approximate_size))
+    );
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn while_a_transfer_runs_nothing_is_proposed_and_it_ends_after_an_election_timeo
     assert_eq!(last_index(&mut cluster, leader), before);
     cluster.tick(Config::default().election_ticks);
     assert_eq!(cluster.leader(), Some(leader));
-    assert!(write.take().expect("the leader leads on").is_ok());
+    write.take().expect("the leader leads on").expect("the write must succeed");
     cluster.must_put("a", "3");
 }
 

@@ -45,7 +45,8 @@ fn one_partition_2b() {
         cluster.must_get("k1", "v1");
         cluster.put("k1", "v2");
         cluster.must_get("k1", "v2");
-        assert!(new_side.contains(&cluster.leader("k1")));
+        let new_leader = cluster.leader("k1");
+        assert!(new_side.contains(&new_leader), "store {new_leader} leads, but the majority is {new_side:?}");
         deposed_leader_does_not_answer(cluster, leader, &region);
         for store in old_side {
             cluster.expect_stored("in the minority partition", store, "k1", Some("v1"));

@@ -34,7 +34,12 @@ fn one_split_3b() {
 
         cluster.reconnect();
         let region = cluster.region("k050");
-        assert!(parent.start_key <= region.start_key && region.end_key <= parent.end_key);
+        assert!(
+            parent.start_key <= region.start_key && region.end_key <= parent.end_key,
+            "the range {:?} is not within its parent's, {:?}",
+            &region.start_key..&region.end_key,
+            &parent.start_key..&parent.end_key
+        );
         for number in 0..100 {
             let (key, value) = (format!("k{number:03}"), format!("v{number:03}"));
             cluster.wait_stored(away, &key, Some(&value));

@@ -19,7 +19,7 @@ use crate::{
     },
     labs::Project,
     stamp,
-    test_project::{Runner, find},
+    test_project::{Runner, find, wrap::wrapped},
     tree::{self, Scratch},
 };
 
@@ -60,18 +60,22 @@ pub fn run<T>(
             (outcome, notes) = (test(&runner), left_out);
         }
     }
-    notes.iter().for_each(|note| eprintln!("\nwarning: {}", note.trim_end()));
+    notes.iter().for_each(|note| warn(note));
     if !changes.places.is_empty() {
         let taken = match project.is_design() {
             true => "the Rust files in lab/design/*/solution/src",
             false => "exercises, imports, the `lab:helpers` blocks and each struct's `FIELDS` blocks",
         };
         let places = Vec::from_iter(changes.places.iter().take(LISTED).cloned()).join("\n  ");
-        eprintln!(
-            "\nwarning: the grader discards these changes, so this run did too:\n  {places}\nIt takes only {taken}."
-        );
+        warn(&format!("the grader discards these changes, so this run did too:\n  {places}\nIt takes only {taken}."));
     }
     outcome
+}
+
+/// Prints a warning at the width of the report.
+fn warn(text: &str) {
+    let warning = format!("warning: {}", text.trim_end());
+    eprintln!("\n{}", Vec::from_iter(warning.lines().map(wrapped)).join("\n"));
 }
 
 /// The copy without the code that does not compile, if the project can do without it, and what was left out.

@@ -136,9 +136,9 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     Ok(format!("{page}\n{}", outlook(lab, chosen)?))
 }
 
-/// Prints the next step after a successful test run. Standard output still ends with the total.
+/// Prints the next step after a successful test run whose results count. Standard output still ends with the total.
 pub fn show_next(lab: &Lab) -> Result<()> {
-    if env::var_os(WATCHED).is_none() {
+    if env::var_os(WATCHED).is_none() && crate::test_project::settings::are_graded() {
         eprint!("\n{}", outlook(lab, &lab.projects())?);
     }
     Ok(())
