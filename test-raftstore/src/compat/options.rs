@@ -133,6 +133,7 @@ impl Options {
 impl From<Options> for Settings {
     fn from(options: Options) -> Self {
         Self {
+            hunt: None,
             ext: ExtSettings {
                 merges: options.has_merges(),
                 auto_schedule: options.self_running,

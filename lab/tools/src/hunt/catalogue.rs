@@ -56,6 +56,10 @@ pub struct Edit {
 }
 
 impl Group {
+    pub fn runs_clusters(&self) -> bool {
+        self.cargo.iter().any(|it| it == "test-raftstore")
+    }
+
     /// The projects that it needs, if `released` has all of them.
     pub fn projects<'a>(&self, labs: &'a Labs, released: &[Project]) -> Option<Vec<&'a Project>> {
         let own = Vec::from_iter(labs.projects.iter().filter(|it| is_in_group(&it.id, &self.project)));

@@ -9,13 +9,14 @@ use super::catalogue;
 use crate::{
     error::{Result, at},
     grade::given::{self, Texts},
-    tree,
+    stamp, tree,
 };
 
 /// Copies the sources with their times, so that cargo reuses the build, and writes `planted` over them.
 pub fn sources(root: &Path, names: &[String], out: &Path, planted: &Texts) -> Result<()> {
-    let reveals =
-        |name: &str| [given::FILE, catalogue::PACK, "lab/hunts.toml"].contains(&name) || name.ends_with(".patch");
+    let reveals = |name: &str| {
+        [given::FILE, catalogue::PACK, "lab/hunts.toml", ".git"].contains(&name) || name.ends_with(".patch")
+    };
     let (now, directory) = (SystemTime::now(), |name: &str| name.split('/').next().map(str::to_owned));
     for name in names.iter().filter(|name| !reveals(name)) {
         let (from, to) = (root.join(name), out.join(name));
@@ -27,6 +28,21 @@ pub fn sources(root: &Path, names: &[String], out: &Path, planted: &Texts) -> Re
         time.and_then(|time| fs::File::open(&to)?.set_modified(time)).map_err(at(&to))?;
     }
     Ok(())
+}
+
+/// Gives the current time to each source that has changed since the last call. Cargo goes by times, and would miss a
+/// file that was restored from a backup.
+pub fn touch_changed(root: &Path) -> Result<()> {
+    let record = root.join("target/hunt-sources.pack");
+    let mut digests: Texts = catalogue::unpack(&record).ok().flatten().unwrap_or_default();
+    for name in tree::walk(root)?.into_iter().filter(|name| name.ends_with(".rs")) {
+        let file = root.join(&name);
+        let digest = stamp::digest(&fs::read(&file).map_err(at(&file))?);
+        if digests.insert(name, digest.clone()).is_some_and(|before| before != digest) {
+            fs::File::open(&file).and_then(|it| it.set_modified(SystemTime::now())).map_err(at(&file))?;
+        }
+    }
+    catalogue::pack(&record, &digests)
 }
 
 /// Copies the build of a profile, without its test programs and the incremental state, which is tied to its path.

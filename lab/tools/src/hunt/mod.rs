@@ -138,16 +138,19 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
 
     eprintln!("copying the tree and its build, and compiling the copy");
     let names = if crate::student::is_handout(root) { tree::walk(root)? } else { tree::files()? };
+    // An interrupted copy must not pass for a lab.
+    catalogue::pack(&copy.join(CURRENT), &None::<Group>)?;
     copy::sources(root, &names, &copy, &if own.is_none() { planted } else { Default::default() })?;
     let profiles = group.cargo.windows(2).filter(|pair| pair[0] == "--profile").map(|pair| pair[1].as_str());
     for profile in BTreeSet::from_iter(profiles.chain(["quick"])) {
         copy::build(&tree::target().join(profile), &copy.join("target").join(profile)).map_err(at(out))?;
     }
     // The compiler's incremental state does not survive a copy. This level halves the build, and runs as fast.
-    if group.cargo.iter().any(|it| it == "lab") {
+    if group.runs_clusters() {
         let level = |package| format!("--config=profile.lab.package.{package}.opt-level=1");
         group.cargo.extend(["raftstore", "test-raftstore"].map(level));
     }
+    copy::touch_changed(&copy)?;
     if own.is_none() && Workload::build(&group, &copy, &copy.join("target"))?.failures(|_| true)?.is_empty() {
         tree::remove(&copy)?;
         return Err(Error::Usage("this bug does no harm with your solution; choose another SEED".to_owned()));
@@ -168,9 +171,13 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
 }
 
 fn test(seed: Option<u64>, shrinks: bool, only: Option<String>) -> Result<()> {
-    let (root, remedy) = (tree::root(), "start one with `make hunt PROJECT=2a OUT=dir`, and let it finish");
+    let (root, remedy) = (tree::root(), "start one with `make hunt PROJECT=2a OUT=dir` in your lab");
     let group: Option<Group> = catalogue::unpack(&root.join(CURRENT))?;
-    let group = group.ok_or_else(|| Error::Usage(format!("this directory is not a bug hunt; {remedy}")))?;
+    let group = group.ok_or_else(|| Error::Usage(format!("this directory is not a complete bug hunt; {remedy}")))?;
+    if only.is_some() && !group.runs_clusters() {
+        return Err(Error::Usage("ONLY is for the hunts on a cluster; use SHRINK=1 instead".to_owned()));
+    }
+    copy::touch_changed(root)?;
     // Never a shared target directory: cargo would take the bug's build for the student's own.
     let workload = Workload::build(&group, root, &root.join("target"))?;
     if let Some(seed) = seed {

@@ -66,4 +66,9 @@ fn a_copy_does_not_point_at_the_bug_and_shares_no_file_that_cargo_rewrites() {
     let [bug, other, unchanged] = [0, 1, 2].map(|at| metadata(&names[at]).modified().unwrap());
     assert!(bug == other && bug > unchanged && unchanged == UNIX_EPOCH && !out.path().join("lab").exists());
     assert_eq!(built.map(metadata).map(|it| (it.nlink(), it.mtime())), [(2, 0), (2, 0), (1, 0), (1, 0)]);
+
+    copy::touch_changed(out.path()).unwrap();
+    fs::rename(root.path().join(&names[0]), out.path().join(&names[0])).unwrap();
+    copy::touch_changed(out.path()).unwrap();
+    assert!(metadata(&names[0]).mtime() > 0 && metadata(&names[2]).mtime() == 0, "only a restored file is rebuilt");
 }
