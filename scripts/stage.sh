@@ -43,7 +43,7 @@ stage_program() {
 stage_manual() (
   local page target
   cp -R --parents docs/{start,use,operate,reference} docs/pictures/{page,report}.png "$1"
-  rm "$1/docs/reference/raft-benchmark.md"
+  sed -i '/^## The Raft library/,$d' "$1/docs/reference/performance.md"
   {
     printf '# The tinykv-rs manual\n\nThe source tree also has pages on the lab, the internals and contributing.\n\n'
     awk '/^## / { is_staged = $2 ~ /^(Start|Use|Operate|Reference)$/ } is_staged' docs/README.md

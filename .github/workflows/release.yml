@@ -1,4 +1,5 @@
-# Builds and tests the packages of a version tag, and attaches them to a draft release. docs/contribute/releasing.md has the procedure.
+# Builds and tests the packages of a version tag, and attaches them to a draft release.
+# docs/contribute/maintaining.md#make-a-release has the procedure.
 name: Release
 
 on:

@@ -123,7 +123,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad }
             exp_annotations:
               summary: "Problems that need manual action: 2. The scheduler's dashboard names them."
-              manual: docs/operate/dashboard.md#read-the-dashboard
+              manual: docs/operate/monitoring.md#the-dashboard
 
   - interval: 1m
     input_series:
@@ -195,7 +195,7 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, instance: s1, engine: kv }
             exp_annotations:
               summary: "The kv engine at s1 stalls writes."
-              manual: docs/operate/large-stores.md#write-stalls
+              manual: docs/operate/scaling.md#write-stalls
 
   - interval: 1m
     input_series:
@@ -425,7 +425,7 @@ tests:
           - exp_labels: { severity: critical, cluster: bad, kind: region-closed }
             exp_annotations:
               summary: "The cluster has the critical problem region-closed. Run tinykv-ctl health."
-              manual: docs/operate/health.md#kinds-of-problems
+              manual: docs/operate/monitoring.md#kinds-of-problems
 
   # The clock starts at 0. 26 hours are 1560 minutes.
   - interval: 1m

@@ -5,15 +5,12 @@
 
 use std::collections::BTreeMap;
 
-/// Pages, and the packages that they cover together.
-const PAGES: &[(&[&str], &[&str])] = &[
-    (&["stores.md"], &["kvrpcpb", "errorpb", "tikvpb"]),
-    (&["change-feeds.md"], &["cdcpb"]),
-    (&["scheduler.md", "gc.md"], &["pdpb", "metapb"]),
-    (&["scheduler-services.md"], &["meta_storagepb", "resource_manager"]),
-    (&["keyspaces.md"], &["keyspacepb"]),
-    (&["queries.md"], &["coprocessor", "tipb"]),
-    (&["etcd.md"], &["etcdserverpb", "v3lockpb", "v3electionpb"]),
+/// Each page, and the packages that it covers.
+const PAGES: &[(&str, &[&str])] = &[
+    ("stores.md", &["kvrpcpb", "errorpb", "tikvpb", "cdcpb"]),
+    ("scheduler.md", &["pdpb", "metapb", "keyspacepb", "meta_storagepb", "resource_manager"]),
+    ("queries.md", &["coprocessor", "tipb"]),
+    ("etcd.md", &["etcdserverpb", "v3lockpb", "v3electionpb"]),
 ];
 
 fn read(path: &str) -> String {
@@ -62,9 +59,8 @@ fn undocumented(package: &str, proto: &str, page: &str) -> Vec<String> {
 #[test]
 fn every_field_is_in_the_row_of_its_message() {
     let mut missing = Vec::new();
-    for (names, packages) in PAGES {
-        let pages = names.iter().map(|name| read(&format!("../docs/reference/compatibility/{name}")));
-        let (name, page) = (names.join(" or "), pages.collect::<Vec<_>>().concat());
+    for (name, packages) in PAGES {
+        let page = read(&format!("../docs/reference/compatibility/{name}"));
         for package in *packages {
             let proto = read(&format!("proto/{package}.proto"));
             assert!(!messages(package, &proto).is_empty(), "no message was found in {package}.proto");

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests of Raft and its finale on etcd's library, and requires the results of docs/contribute/etcd-raft.md.
+# Runs the tests of Raft and its finale on etcd's library, and requires the results of
+# docs/contribute/maintaining.md#etcds-raft-library.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 # shellcheck source=scripts/lib.sh
@@ -25,7 +26,7 @@ build_with_fix() {
 check_raft() {
   local failed
   if "$tester" test-project design-raft | tee "$out/report.txt"; then
-    die "every test passes; update this script and docs/contribute/etcd-raft.md"
+    die "every test passes; update this script and docs/contribute/maintaining.md#etcds-raft-library"
   fi
   failed=$(awk '$2 == "of" && $4 == "FAIL" { print $7 }' "$out/report.txt" | xargs)
   [[ $failed == "${STALE_READS[*]}" ]] || die "expected failures: ${STALE_READS[*]}; actual failures: $failed"

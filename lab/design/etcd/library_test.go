@@ -1,4 +1,4 @@
-// The two findings of docs/contribute/etcd-raft.md, with neither the adapter nor the tester.
+// The two findings of docs/contribute/maintaining.md#etcds-raft-library, with neither the adapter nor the tester.
 
 package main
 
@@ -54,7 +54,7 @@ func TestOnlyVoterServesStaleReadAfterRestart(t *testing.T) {
 	raw.ReadIndex([]byte("read"))
 	reads := advance(raw, disk).ReadStates
 	if applied != 2 || len(reads) != 1 || reads[0].Index != 1 {
-		t.Fatalf("applied %d, then read %v; update docs/contribute/etcd-raft.md", applied, reads)
+		t.Fatalf("applied %d, then read %v; update docs/contribute/maintaining.md#etcds-raft-library", applied, reads)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestEarlyMessagesLetNodeLeadOneTermTwice(t *testing.T) {
 		raw.Tick()
 		exchange()
 		if sent.GetTerm() != 1 || sent.GetIndex() != 2 || string(sent.GetData()) != command {
-			t.Fatalf("sent %v; update docs/contribute/etcd-raft.md", sent)
+			t.Fatalf("sent %v; update docs/contribute/maintaining.md#etcds-raft-library", sent)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // Command etcd puts etcd's Raft library behind the interface of the Raft design project.
 //
 // The adapter translates, and does what the library leaves to its owner. It must not implement a rule of Raft that the
-// library lacks. docs/contribute/etcd-raft.md lists all that it does, and the results.
+// library lacks. docs/contribute/maintaining.md#etcds-raft-library lists all that it does, and the results.
 package main
 
 import (

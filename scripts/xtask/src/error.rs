@@ -55,7 +55,7 @@ pub enum Error {
         problems: Vec<String>,
     },
     #[cfg(feature = "upkeep")]
-    /// Lines or pages of the documentation are too long.
+    /// Lines, pages or sections of the documentation are too long.
     #[error("the documentation exceeds its limits:\n  {}", problems.join("\n  "))]
     Prose {
         /// Each with its page.

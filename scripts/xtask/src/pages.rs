@@ -2,6 +2,9 @@
 //!
 //! The book's contents come from the index, and the design projects' invariants from the reference. The copies are
 //! committed, because mdBook and the design track's tests read them as files.
+//!
+//! A removed page that a release's alerts or messages cite stays as the line `Moved to [title](page.md).` It needs a
+//! redirect in the book instead of an entry in the index.
 
 use std::{collections::BTreeMap, fs};
 
@@ -10,6 +13,7 @@ use crate::{
     tree,
 };
 
+const BOOK: &str = "book.toml";
 const INDEX: &str = "docs/README.md";
 const SUMMARY: &str = "docs/SUMMARY.md";
 const INVARIANTS: &str = "docs/reference/invariants.md";
@@ -20,17 +24,21 @@ const COPIES_INVARIANTS: &str = "<!-- `cargo x pages` copies the definitions of 
 /// Rewrites the outdated pages, or with `check` only reports them.
 ///
 /// # Errors
-/// [`Error::Pages`] with every page that is outdated or missing from the index.
+/// [`Error::Pages`] with every page that is outdated, or missing from the index or the redirects.
 pub fn generate(check: bool) -> Result<()> {
-    let (index, invariants) = (read(INDEX)?, read(INVARIANTS)?);
+    let (index, invariants, book) = (read(INDEX)?, read(INVARIANTS)?, read(BOOK)?);
     let summary = summary_of(&index);
     let mut problems = Vec::new();
     for name in tree::files()? {
         let Some(link) = name.strip_prefix("docs/").filter(|link| link.ends_with(".md")) else { continue };
-        if name != SUMMARY && !summary.contains(&format!("]({link})")) {
+        let old = read(&name)?;
+        if let Some(redirect) = redirect_of(link, &old) {
+            if !book.contains(&redirect) {
+                problems.push(format!("{name} has moved; add `{redirect}` to the redirects in {BOOK}"));
+            }
+        } else if name != SUMMARY && !summary.contains(&format!("]({link})")) {
             problems.push(format!("{name} is not in the index; add it to {INDEX}"));
         }
-        let old = read(&name)?;
         let new = if name == SUMMARY { Some(summary.clone()) } else { with_definitions(&old, &invariants) };
         match new.filter(|new| *new != old) {
             Some(_) if check => {
@@ -49,7 +57,14 @@ fn read(name: &str) -> Result<String> {
     fs::read_to_string(&path).map_err(at(&path))
 }
 
-/// The index's sections and lists, without the descriptions, which mdBook does not accept.
+/// The line of `book.toml` for a page that only says where it has moved; `None` for any other page.
+fn redirect_of(link: &str, page: &str) -> Option<String> {
+    let (_title, rest) = page.strip_prefix("Moved to [")?.split_once("](")?;
+    let target = rest.strip_suffix(").\n").filter(|_| page.lines().count() == 1)?;
+    Some(format!("\"/{link}\" = \"{target}\"").replace(".md", ".html"))
+}
+
+/// The index's sections and lists, without any descriptions, which mdBook does not accept.
 fn summary_of(index: &str) -> String {
     let mut summary =
         format!("<!-- Generated from {INDEX} by `cargo x pages`. -->\n\n# Contents\n\n[The manual](README.md)\n");
@@ -93,6 +108,14 @@ mod tests {
         let index = "# Manual\n\n## Lab\n\nSee [x](x.md).\n\n- [2A: Raft](a.md) — long\n  text\n  - [B](b.md)\n";
         let summary = summary_of(index);
         assert!(summary.ends_with("(README.md)\n\n# Lab\n\n- [2A: Raft](a.md)\n  - [B](b.md)\n"), "{summary}");
+    }
+
+    #[test]
+    fn only_a_page_of_one_line_counts_as_moved() {
+        let page = "Moved to [New](new.md#part).\n";
+        assert_eq!(redirect_of("use/old.md", page).unwrap(), r#""/use/old.html" = "new.html#part""#);
+        assert_eq!(redirect_of("use/old.md", &page.repeat(2)), None);
+        assert_eq!(redirect_of("use/old.md", "# Old\n"), None);
     }
 
     #[test]

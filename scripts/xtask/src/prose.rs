@@ -1,8 +1,8 @@
-//! `cargo x prose`: Markdown prose is wrapped at 120 columns, and no page is longer than its limit.
+//! `cargo x prose`: Markdown prose is wrapped at 120 columns, and each section of the manual is within its word budget.
 //!
 //! Tables and code blocks may be wider, and so may a line that cannot be broken, such as one long link.
 
-use std::{fs, ops::Range};
+use std::{collections::BTreeMap, fs, ops::Range};
 
 use pulldown_cmark::{Event, Options, Parser, Tag};
 
@@ -13,27 +13,76 @@ use crate::{
 
 const MAX_COLUMNS: usize = 120;
 const MAX_README_WORDS: usize = 1_000;
-const MAX_PAGE_WORDS: usize = 3_000;
+
+/// A part of the manual, and the most words that its pages may have together.
+type Section = (&'static str, usize);
+
+/// A page counts towards the first of these directories that contains it.
+const SECTIONS: [Section; 8] = [
+    ("docs/start/", 4_000),
+    ("docs/use/", 8_600),
+    ("docs/operate/", 24_700),
+    ("docs/reference/", 22_800),
+    ("docs/internals/", 17_600),
+    ("docs/contribute/", 8_400),
+    ("docs/lab/design/", 38_600),
+    ("docs/lab/", 40_500),
+];
+
+/// The pages at the top of the tree, and those of `docs/` that are in no other section.
+const ROOT: Section = ("the root files and the index", 3_800);
+
+/// These pages count towards no budget.
+const GENERATED: [&str; 6] = [
+    "docs/SUMMARY.md",
+    "docs/reference/configuration.md",
+    "docs/reference/make-targets.md",
+    "docs/reference/metrics.md",
+    "docs/reference/tinykv-ctl.md",
+    "docs/reference/tinykv.md",
+];
 
 /// Checks all pages of the tree.
 ///
 /// # Errors
-/// [`Error::Prose`] with every line and page that is too long.
+/// [`Error::Prose`] with every line, page and section that is too long.
 pub fn check() -> Result<()> {
-    let mut problems = Vec::new();
+    let (mut problems, mut pages) = (Vec::new(), Vec::new());
     for name in tree::files()?.into_iter().filter(|name| name.ends_with(".md")) {
         let path = tree::root().join(&name);
-        problems.extend(problems_of(&name, &fs::read_to_string(&path).map_err(at(&path))?));
+        let text = fs::read_to_string(&path).map_err(at(&path))?;
+        problems.extend(problems_of(&name, &text));
+        pages.push((name, text.split_whitespace().count()));
     }
+    problems.extend(over_budget(&pages));
     if problems.is_empty() { Ok(()) } else { Err(Error::Prose { problems }) }
+}
+
+fn section_of(name: &str) -> Option<Section> {
+    let is_counted = (name.starts_with("docs/") || !name.contains('/')) && !GENERATED.contains(&name);
+    is_counted.then(|| SECTIONS.into_iter().find(|&(directory, _)| name.starts_with(directory)).unwrap_or(ROOT))
+}
+
+/// A message for each section that is too long, given the name and word count of every page.
+fn over_budget(pages: &[(String, usize)]) -> Vec<String> {
+    let mut totals = BTreeMap::<Section, usize>::new();
+    for (name, words) in pages {
+        if let Some(section) = section_of(name) {
+            *totals.entry(section).or_default() += *words;
+        }
+    }
+    totals
+        .into_iter()
+        .filter(|&((_, budget), words)| words > budget)
+        .map(|((name, budget), words)| format!("{name}: {words} words; shorten the section to at most {budget}"))
+        .collect()
 }
 
 fn problems_of(name: &str, text: &str) -> Vec<String> {
     let mut problems = Vec::new();
-    let (words, limit) =
-        (text.split_whitespace().count(), if name == "README.md" { MAX_README_WORDS } else { MAX_PAGE_WORDS });
-    if words > limit {
-        problems.push(format!("{name}: {words} words; split or shorten the page to at most {limit}"));
+    let words = text.split_whitespace().count();
+    if name == "README.md" && words > MAX_README_WORDS {
+        problems.push(format!("{name}: {words} words; shorten the page to at most {MAX_README_WORDS}"));
     }
     let (exempt, mut end) = (unwrappable(text), 0);
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
@@ -69,9 +118,29 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_has_a_lower_word_limit_than_other_pages() {
+    fn only_the_readme_has_a_word_limit_of_its_own() {
         let is_too_long = |name, words| !problems_of(name, &"word\n".repeat(words)).is_empty();
         assert!(!is_too_long("README.md", 1_000) && is_too_long("README.md", 1_001));
-        assert!(!is_too_long("docs/README.md", 3_000) && is_too_long("docs/README.md", 3_001));
+        assert!(!is_too_long("docs/README.md", 5_000));
+    }
+
+    #[test]
+    fn a_page_counts_towards_its_innermost_section_unless_it_is_generated() {
+        for section in SECTIONS {
+            assert_eq!(section_of(&format!("{}a/b.md", section.0)), Some(section));
+        }
+        assert_eq!(["CHANGELOG.md", "docs/README.md", "docs/new/a.md"].map(section_of), [Some(ROOT); 3]);
+        assert_eq!(["docs/reference/metrics.md", "client/README.md"].map(section_of), [None; 2]);
+    }
+
+    #[test]
+    fn the_pages_of_a_section_share_its_budget() {
+        let (_, budget) = section_of("docs/use/a.md").unwrap();
+        let problems = |more: usize| {
+            let pages = [("docs/use/a.md", budget - 1), ("docs/use/b.md", more), ("docs/start/c.md", 5)];
+            over_budget(&pages.map(|(name, words)| (name.to_owned(), words)))
+        };
+        assert!(problems(1).is_empty());
+        assert_eq!(problems(2), [format!("docs/use/: {} words; shorten the section to at most {budget}", budget + 1)]);
     }
 }

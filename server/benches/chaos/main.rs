@@ -1,4 +1,4 @@
-//! `make chaos`: real processes under load, faults and administration. docs/contribute/chaos.md is its manual.
+//! `make chaos`: real processes under load, faults and administration. docs/contribute/testing.md describes it.
 //!
 //! The crate `chaos` has the workloads and their checks; this driver adds all that is specific to tinykv's programs.
 //! Invariant: every process, mount and file belongs to a value on the stack, so cancelling the run cleans up.

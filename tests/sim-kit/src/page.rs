@@ -25,10 +25,7 @@ const SCRIPT: &str = concat!(
 );
 
 /// The manual's page that defines the invariants, one in each table row.
-const RULES: &str = concat!(
-    include_str!("../../../docs/contribute/combined-simulation.md"),
-    include_str!("../../../docs/reference/invariants.md")
-);
+const RULES: &str = include_str!("../../../docs/reference/invariants.md");
 
 /// The page of a run.
 pub fn render(failure: &Failure, trace: &Trace) -> String {

@@ -3,7 +3,7 @@
 //! raft-core's unit tests inspect a single node. This crate drives nodes as an application does, through
 //! [`raft_core::RawNode`], and checks the properties of whole groups.
 //!
-//! - `tests/scenarios/`: one readable golden test for each behaviour, explained in `docs/contribute/scenarios.md`.
+//! - `tests/scenarios/`: one readable golden test for each behaviour, explained in `docs/contribute/testing.md`.
 //!   After an intended change, `UPDATE_GOLDENFILES=1 cargo test -p test-raft --test scenarios` regenerates their
 //!   output.
 //! - `tests/conformance.rs`: compares quorums and conf changes with the test data of etcd's Raft library, where it is

@@ -6,7 +6,7 @@
 //! UPDATE_GOLDENFILES=1 cargo test -p test-raft --test scenarios   # writes the output of all commands anew: read the diff
 //! ```
 //!
-//! `docs/contribute/scenarios.md` has the language.
+//! `docs/contribute/testing.md#raft-scenarios` has the language.
 
 mod script;
 

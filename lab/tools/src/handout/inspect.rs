@@ -41,7 +41,8 @@ pub fn page_problems(files: &Snapshot) -> BTreeSet<String> {
     let defined: BTreeSet<&str> = pages().flat_map(|(_, page)| defined_ids(page)).collect();
     let mut problems = BTreeSet::new();
     for (name, page) in pages() {
-        if !reached.contains(name) {
+        // Only the messages of earlier releases lead to a page that has moved.
+        if !reached.contains(name) && !page.starts_with("Moved to [") {
             problems.insert(format!("{name} is not reachable from the README"));
         }
         if !reached.contains(GLOSSARY) && page.contains("glossary") {

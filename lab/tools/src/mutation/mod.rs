@@ -3,7 +3,7 @@
 //! In a design project, each function counts as an exercise.
 //!
 //! All mutants are compiled into one copy of the tree, and an environment variable selects one when a test runs.
-//! `docs/contribute/mutation.md` describes the method.
+//! `docs/contribute/maintaining.md#mutation-scores` describes the method.
 //!
 //! | File | Job |
 //! |---|---|

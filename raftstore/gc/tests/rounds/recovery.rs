@@ -124,11 +124,11 @@ fn barriers_are_rebuilt_from_the_newest_copy_and_a_keyspace_waits_for_its_config
 
 #[test]
 fn the_manual_says_what_a_recovery_does_with_every_scheduler_record() {
-    let manual = include_str!("../../../../docs/internals/scheduler-group.md");
+    let manual = include_str!("../../../../docs/internals/scheduler.md");
     let constants = include_str!("../../../../scheduler/src/state/records.rs").split("&[u8] = b\"").skip(1);
     let records: Vec<_> = constants.filter_map(|rest| rest.split('"').next()).collect();
     assert!(records.contains(&"gc_safe_point"));
     for record in records {
-        assert!(manual.contains(&format!("`{record}`")), "scheduler-group.md does not list the record {record}");
+        assert!(manual.contains(&format!("`{record}`")), "scheduler.md does not list the record {record}");
     }
 }

@@ -1,7 +1,7 @@
 //! Paces what a store sends to lagging followers, with one budget for each destination store.
 //!
 //! A leader requests a batch for a lagging follower. The [`LogReader`] grants it when the destination's budget has
-//! room, reads it, and wakes the leader. `docs/internals/catch-up.md` has the reasons.
+//! room, reads it, and wakes the leader. `docs/internals/snapshots.md#catch-up` has the reasons.
 //!
 //! | File | Job |
 //! |---|---|

@@ -6,7 +6,7 @@
 //! 3. If the target's epoch changes in any other way, `CommitMerge` can never succeed, and `RollbackMerge` in the
 //!    source's log reopens the source. After a timeout, a `RollbackMerge` in the target's log causes such a change.
 //!
-//! The target's log alone decides the outcome (invariant S-MERGE). `docs/internals/merges.md` has the argument.
+//! The target's log alone decides the outcome (invariant S-MERGE). `docs/internals/regions.md#merges` has the argument.
 
 pub(super) mod apply;
 mod meta;

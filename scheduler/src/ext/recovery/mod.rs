@@ -1,6 +1,6 @@
 //! Rebuilds the scheduler's state from the stores' reports, after all schedulers' disks are lost.
 //!
-//! `docs/internals/scheduler-group.md` says for every record whether it is rebuilt, and what its loss means. A test
+//! `docs/internals/scheduler.md` says for every record whether it is rebuilt, and what its loss means. A test
 //! keeps that list complete.
 
 use std::cmp::Reverse;

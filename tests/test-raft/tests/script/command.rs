@@ -1,4 +1,4 @@
-//! The commands of a scenario. `docs/contribute/scenarios.md` has them with examples.
+//! The commands of a scenario. `docs/contribute/testing.md#raft-scenarios` has them with examples.
 
 use std::str::FromStr;
 
