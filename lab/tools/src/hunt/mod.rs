@@ -62,10 +62,10 @@ pub enum Command {
         #[arg(long)]
         seed: Option<u64>,
         /// First reduce the seed to the steps that it needs to fail.
-        #[arg(long, requires = "seed")]
+        #[arg(long)]
         shrink: bool,
         /// Run only these faults and operations of a cluster, as printed after shrinking.
-        #[arg(long, requires = "seed")]
+        #[arg(long)]
         only: Option<String>,
     },
     /// In such a copy: narrow the bug down in steps.
@@ -174,6 +174,9 @@ fn test(seed: Option<u64>, shrinks: bool, only: Option<String>) -> Result<()> {
     let (root, remedy) = (tree::root(), "start one with `make hunt PROJECT=2a OUT=dir` in your lab");
     let group: Option<Group> = catalogue::unpack(&root.join(CURRENT))?;
     let group = group.ok_or_else(|| Error::Usage(format!("this directory is not a complete bug hunt; {remedy}")))?;
+    if seed.is_none() && (shrinks || only.is_some()) {
+        return Err(Error::Usage("add the SEED that `make test-hunt` reports".to_owned()));
+    }
     if only.is_some() && !group.runs_clusters() {
         return Err(Error::Usage("ONLY is for the hunts on a cluster; use SHRINK=1 instead".to_owned()));
     }

@@ -23,6 +23,7 @@ fn bug_hunt() -> ExitCode {
     if is_set("HUNT_TRACE") {
         println!("{}", failure.history.join("\n"));
     }
-    println!("\nFAIL hunt  seed {seed}\n  {}\n  replay  make test-hunt SEED={seed}", failure.reason);
+    let shrink = if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" };
+    println!("\nFAIL hunt  seed {seed}\n  {}\n  replay  make test-hunt SEED={seed}{shrink}", failure.reason);
     ExitCode::FAILURE
 }

@@ -175,7 +175,7 @@ fn bug_hunt() -> ExitCode {
         Err(Violation { id, message }) if id == VISIBLE || !is_set("HUNT_CLIENTS") => {
             let (nodes, message) = (run.campaign.world.group.members.len(), message.replace('\n', "\n  "));
             println!("\nFAIL hunt  seed {seed}  {id}  ({nodes} voters)\n  {message}");
-            println!("  replay  make test-hunt SEED={seed}");
+            println!("  replay  make test-hunt SEED={seed}{}", if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" });
             ExitCode::FAILURE
         }
         _ => ExitCode::SUCCESS,
