@@ -8,19 +8,34 @@ export PATH := $(HOME)/.cargo/bin:$(PATH)
 # The targets work on clusters of their own, not on the one that the user's tools are set up for.
 unexport TINYKV_SCHEDULER TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
 
-# For cluster, status, stop and clean-data: DATA, STORES, SCHEDULERS, PD_PORT, STORE_PORT, TLS. Make hands them on.
+# Make exports the variables of its command line to the tools, but not these defaults.
 SEEDS ?= 0..200
-seeds_if_asked = $(if $(filter file,$(origin SEEDS)),,SEEDS=$(SEEDS))
 ROUNDS ?= 20
 CASES ?= 20000
-FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: snapshots:: turnover::
-OUT ?=
+FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: \
+  snapshots:: turnover::
 
 # Not $(abspath), which splits a path at its spaces.
 absolute = $(if $(filter /%,$(firstword $(1))),,$(CURDIR)/)$(1)
 target := $(call absolute,$(or $(CARGO_TARGET_DIR),target))
+# The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
 xtask := cargo run -q --profile quick -p xtask --
 grader := cargo run -q --profile quick -p xtask --features lab-tools/archives --
+simulator := cargo run -p test-raftstore --bin sim --
+process_tests := cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
+
+# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+given_variables = $(strip $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name))))
+takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),\
+  $(warning $(name) is ignored; this target takes $(1)))
+# The value of a variable, or an error with an example.
+required = $(or $($(1)),$(error $(1) is required. Example: make $(2)))
+required_seed = $(call required,SEED,$@ SEED=7)
+one_seed = $(if $(SEED),SEEDS=$(SEED))
+# The value of a variable, with another default than the one above.
+with_default = $(if $(filter file,$(origin $(1))),$(2),$($(1)))
 
 # These compile in target/optimized. Benchmarks run the release programs, and the others those of `make build`.
 # As in scripts/build.sh, the build is not incremental.
@@ -38,17 +53,20 @@ cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false
 endif
 
-main_targets := cluster shell stop book progress watch submission test-project% hint replay-test playground handout test sim lint
+main_targets := cluster shell stop book progress watch submission test-project% hint replay-test playground handout \
+  test sim lint
 
 .PHONY: overview
 overview: ## list the main targets; the default
-	@awk -F ':.* ## ' '/^#### /{heading = gap substr($$0, 6) "\n"} NF > 1 && index(" $(main_targets) ", " " $$1 " ") \
-	  {sub(/ \([A-Z_]+=.*/, "", $$2); printf "%s  make %-14s %s\n", heading, $$1, $$2; heading = ""; gap = "\n"}' Makefile
+	@awk -F ':.* ## ' '/^#### /{heading = gap substr($$0, 6) "\n"} \
+	  NF > 1 && index(" $(main_targets) ", " " $$1 " ") {sub(/ \([A-Z_]+=.*/, "", $$2); \
+	  printf "%s  make %-14s %s\n", heading, $$1, $$2; heading = ""; gap = "\n"}' Makefile
 	@printf '\n`make help` lists all targets and their variables.\n'
 
 .PHONY: help
 help: ## list all targets and their variables
-	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} \
+	  /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 #### Run a cluster
 
@@ -98,15 +116,6 @@ book: setup-book ## build the manual and open it in a browser
 book-build: setup-book ## build the manual into target/book without opening it
 	@bash scripts/book.sh build
 
-# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
-given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
-takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
-# A path as one word for the shell, with a leading ~/ expanded.
-quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
-help_options = $(if $(filter 0,$(HINTS)),--no-hints) $(if $(DETAIL),--detail $(call quoted,$(DETAIL)))
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
-
 .PHONY: progress
 progress: setup-rust ## show your points in every project, and the next step (PROJECT=2a)
 	@$(first_tools)
@@ -126,13 +135,14 @@ test-project%: ## run the graded tests of a project or group, as in test-project
 	$(call takes,EXERCISE $(if $(EXERCISE),,TEST )SEED SEEDS DRIVER ENGINE)
 	@bash scripts/setup.sh $(if $(filter rocksdb,$(ENGINE)),rocksdb)
 	@$(first_tools)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) $(if $(EXERCISE),test-exercise $* $(EXERCISE),test-project $* $(if $(TEST),--only $(TEST)))
+	@$(one_seed) $(xtask) make $@
 
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
 	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
 	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
 	@$(first_tools)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
+	@$(one_seed) $(xtask) test-project design-$* \
+	  $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 
 # PROGRAM is the shell command of a solution in another language, so make must not expand it.
 unexport PROGRAM
@@ -146,23 +156,21 @@ endif
 .PHONY: hint
 hint: setup-rust ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=election::tick_election STEP=2)
 	@$(first_tools)
-	@$(xtask) $(if $(EXERCISE),hint $(EXERCISE),hunt-hint) $(if $(STEP),--step $(STEP))
+	@$(xtask) make hint
 
 .PHONY: hunt
 hunt: setup-rust ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
 	@$(first_tools)
-	@$(xtask) hunt $(or $(PROJECT),$(error PROJECT is required. Example: make hunt PROJECT=2a OUT=dir)) \
-	  $(if $(SEED),--seed $(SEED)) $(if $(filter 0,$(HINTS)),--no-hints) \
-	  --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make hunt PROJECT=2a OUT=dir)))
+	@$(xtask) make hunt
 
 .PHONY: test-hunt
 test-hunt: setup-rust ## in that copy: show what a client saw, or replay a seed (SEED=7 SHRINK=1 ONLY=fault:3,...)
 	$(call takes,SEED SHRINK ONLY)
-	@$(xtask) test-hunt $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(ONLY),--only $(ONLY))
+	@$(xtask) make test-hunt
 
 .PHONY: replay-test
 replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft PROGRAM=command)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=basic_2b SEED=7))
+	@$(one_seed) $(xtask) replay-test $(call required,TEST,$@ TEST=basic_2b SEED=7)
 
 .PHONY: check-contract
 check-contract: setup-rust ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
@@ -176,17 +184,17 @@ playground: setup-rust ## run a simulated cluster in the browser: cut links, cra
 upgrade: setup-git ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
 	$(call takes,WORK THROUGH RELEASE)
 	@$(first_tools)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
+	@$(xtask) make upgrade
 
 .PHONY: blank
 blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0 DETAIL=full; LATER=1 includes the later projects)
 	@$(first_tools)
-	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(help_options) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
+	@$(xtask) make blank
 
 .PHONY: handout
 handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 DETAIL=full TRACK=design RELEASE=2 LANGUAGE=go)
 	@$(first_tools)
-	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(help_options) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
+	@$(xtask) make handout $(given_variables)
 
 # Other tools set SANDBOX in the environment, so only the command line counts.
 ifeq ($(origin SANDBOX),command line)
@@ -195,16 +203,18 @@ endif
 
 .PHONY: grade
 grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
-	@$(seeds_if_asked) $(grader) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
+	@$(grader) make grade $(given_variables)
 
 .PHONY: grade-class
 grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
-	@$(seeds_if_asked) $(grader) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
+	@$(grader) make grade-class $(given_variables)
 
 .PHONY: autograder
 autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10 VISIBILITY=after_due_date)
 	$(call takes,PROJECTS OUT SEEDS EDITION LANGUAGE MINUTES VISIBILITY)
-	@$(seeds_if_asked) $(grader) autograder --projects $(call quoted,$(or $(PROJECTS),$(error PROJECTS is required. Example: make autograder PROJECTS=design-raft OUT=dir))) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(if $(MINUTES),--minutes $(call quoted,$(MINUTES))) $(if $(VISIBILITY),--visibility $(call quoted,$(VISIBILITY))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make autograder PROJECTS=design-raft OUT=dir)))
+	@$(grader) make autograder $(given_variables)
+
+-include lab/design/cluster/targets.mk
 
 #### Test
 
@@ -213,8 +223,8 @@ test: setup-rocksdb+fixtures+python ## run the unit tests, a few seeds of each s
 	@bash scripts/test.sh "$${TEST:-}"
 
 .PHONY: test-all
-test-all: setup-rust ## run all tests, which takes hours; or run some parts, or list them (PARTS="simulation processes" LIST=1)
-	@$(xtask) test-all $(if $(LIST),--list,$(PARTS))
+test-all: setup-rust ## run all tests, which takes hours; or run some parts, or list them (PARTS="simulation processes" LIST=1; AGAIN=1 reruns parts that have passed on this commit)
+	@$(xtask) make test-all
 
 .PHONY: test-projects
 test-projects: $(addprefix test-project,$(shell sed -n 's/^id = "\(.*\)"/\1/p' labs.toml)) ## run the graded tests of every project
@@ -233,48 +243,49 @@ test-dist: setup-dist-test dist ## build the packages, and run clusters from the
 
 .PHONY: sim
 sim: setup-rust ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --seeds $(SEEDS)
+	$(simulator) --seeds $(SEEDS)
 
 .PHONY: replay
 replay: setup-rust ## replay one simulated seed, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+	$(simulator) --replay $(required_seed) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
 shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name GIVEN=raft PROGRAM=command for a design project's test)
-	$(if $(SEED),,$(error SEED is required. Example: make shrink SEED=7))
-	$(if $(TEST),@SEEDS=$(SEED) $(xtask) shrink-test $(TEST),cargo run -p test-raftstore --bin sim -- --shrink $(SEED))
+	$(if $(TEST),@SEEDS=$(required_seed) $(xtask) shrink-test $(TEST),$(simulator) --shrink $(required_seed))
 
 .PHONY: sim-txn
 sim-txn: setup-rust ## simulate transactions whose clients crash in every phase, and check snapshot isolation (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --transactions --seeds $(SEEDS)
+	$(simulator) --transactions --seeds $(SEEDS)
 
 .PHONY: sim-scheduler
 sim-scheduler: setup-rust ## simulate clusters in which a store stays down and the scheduler replaces its replicas (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --auto-schedule --seeds $(SEEDS)
+	$(simulator) --auto-schedule --seeds $(SEEDS)
 
 .PHONY: sim-losses
 sim-losses: setup-rust ## simulate clusters that permanently lose most of their stores and recover from the rest (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --majority-loss --seeds $(SEEDS)
+	$(simulator) --majority-loss --seeds $(SEEDS)
 
 .PHONY: sim-all
 sim-all: setup-rust ## simulate all workloads, administrative operations and faults together, a random subset in each seed (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --all --seeds $(SEEDS)
+	$(simulator) --all --seeds $(SEEDS)
 
 .PHONY: replay-all
 replay-all: setup-rust ## replay one seed of sim-all, and check that it is deterministic (SEED=7 TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --all --replay $(or $(SEED),$(error SEED is required. Example: make replay-all SEED=7)) $(if $(TRACE),--trace $(TRACE))
+	$(simulator) --all --replay $(required_seed) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: replay-txn
 replay-txn: setup-rust ## replay one seed of the transaction simulation, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --transactions --replay $(or $(SEED),$(error SEED is required. Example: make replay-txn SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+	$(simulator) --transactions --replay $(required_seed) \
+	  $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: crash-points
 crash-points: setup-rust ## crash simulated stores at every disk write (SCENARIO=split), replay one crash (AT=split:1:17-after), or list the writes (AT=split:1)
-	$(if $(SCENARIO),SCENARIO=$(SCENARIO)) $(if $(AT),AT=$(AT)) cargo test -q -p test-raftstore --test crash_at_every_write a_crash -- --nocapture
+	cargo test -q -p test-raftstore --test crash_at_every_write a_crash -- --nocapture
 
 .PHONY: sim-raft
 sim-raft: setup-rust ## simulate Raft groups under faults (SEEDS=0..5000), or replay one seed step by step (REPLAY=7)
-	cargo run -p test-raft --bin sim-raft -- $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(if $(filter file,$(origin SEEDS)),0..5000,$(SEEDS)))
+	cargo run -p test-raft --bin sim-raft -- \
+	  $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(call with_default,SEEDS,0..5000))
 
 .PHONY: check-raft
 check-raft: setup-rust ## model-check a three-node Raft group: explore every order of events, within bounds
@@ -292,15 +303,16 @@ interop: setup-raft-peer ## simulate groups that mix raft-core and `raft` crate 
 
 .PHONY: interop-replay
 interop-replay: setup-raft-peer ## replay one seed of a mixed group, and print every event (SEED=7)
-	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error SEED is required. Example: make interop-replay SEED=7))
+	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(required_seed)
 
 .PHONY: test-crash
 test-crash: build ## kill and restart real processes under load, and check that no acknowledged write is lost (ROUNDS=20)
-	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1 crash:: bank::
+	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) $(process_tests) crash:: bank::
 
 .PHONY: test-faults
 test-faults: build ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=15 CASES=20000)
-	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1 $(FAULTS)
+	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,15) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 \
+	  TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace -- decoders:: strangers::
 
 .PHONY: chaos
@@ -310,11 +322,11 @@ chaos: setup-cluster+chaos $(if $(TINYKV_PROGRAMS),,build) ## run real processes
 
 .PHONY: mutants
 mutants: setup-rust ## inject known bugs into a copy of the tree, one at a time, and check that the tests detect each (OF=test-raft BUGS="name ..." QUICK=1)
-	$(xtask) mutants $(if $(OF),--of $(OF)) $(if $(QUICK),--quick) $(BUGS)
+	@$(xtask) make mutants
 
 .PHONY: check-blanks
 check-blanks: setup-rust ## check that a project's graded tests fail without its exercises, and that earlier projects still pass (PROJECTS="2b 3b" EARLIER=2b,2c)
-	@$(xtask) check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
+	@$(xtask) make check-blanks
 
 .PHONY: check-grading
 check-grading: setup-grading+python ## check that each grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
@@ -330,7 +342,7 @@ check-editions: setup-grading ## check that the grader gives every point to the 
 
 .PHONY: check-plain
 check-plain: setup-grading ## check that the grader gives a second solution every point, or that the graded tests detect mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1 QUICK=1)
-	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(if $(QUICK),--quick) $(PROJECTS)
+	@$(xtask) make check-plain
 
 .PHONY: check-hunts
 check-hunts: setup-rust ## check on both solutions that every bug hunt fails, and passes without its bug (PROJECTS="2a 3b")
@@ -338,11 +350,11 @@ check-hunts: setup-rust ## check on both solutions that every bug hunt fails, an
 
 .PHONY: check-mutation
 check-mutation: setup-rust ## mutate a reference solution mechanically, and check that the graded tests detect 95 % of the mutants (PROJECTS="2aa design-raft" QUICK=1 FULL=1 ONLY=log:: TEST=name)
-	@cargo x check-mutation $(PROJECTS) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(filter-out 0,$(FULL)),--full) $(if $(ONLY),--exercises=$(call quoted,$(ONLY))) $(if $(TEST),--tests=$(call quoted,$(TEST)))
+	@cargo x make check-mutation
 
 .PHONY: check-design
 check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and score typical mistakes by their harm (PROJECTS=design-raft QUICK=1 ONLY=rules SEEDS=5000..5050)
-	@$(seeds_if_asked) cargo x check-design $(PROJECTS) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(ONLY),--only=$(call quoted,$(ONLY)))
+	@cargo x make check-design
 
 .PHONY: check-api
 check-api: ## check that the public Rust API of each release still exists, that new types can grow, and that no code uses compat modules
@@ -355,7 +367,8 @@ check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum 
 #### Benchmark
 
 # Cargo runs the program in its own directory, so paths must be absolute.
-bench = $(foreach name,OUT BASELINE TINYKV_PROGRAMS,$(if $($(name)),$(name)="$(call absolute,$($(name)))")) cargo bench --profile optimized --workspace --bench bench --
+bench = $(foreach name,OUT BASELINE TINYKV_PROGRAMS,$(if $($(name)),$(name)="$(call absolute,$($(name)))")) \
+  cargo bench --profile optimized --workspace --bench bench --
 
 .PHONY: release-programs
 release-programs: setup-cluster
@@ -388,7 +401,8 @@ bench-history: $(benchmarked) ## measure every read after every history, MVCC sc
 
 .PHONY: bench-chart
 bench-chart: setup-chart ## draw the performance page's chart from the results of bench-etcd and bench-txn (OUT=dir)
-	@bash scripts/bench-chart.sh "$(or $(OUT),$(error OUT is required. Example: make bench-etcd bench-txn bench-chart OUT=target/bench))" docs/reference/performance.svg
+	@bash scripts/bench-chart.sh "$(call required,OUT,bench-etcd bench-txn $@ OUT=target/bench)" \
+	  docs/reference/performance.svg
 
 .PHONY: bench-client
 bench-client: $(benchmarked) ## compare the project's client with the tikv-client crate, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
@@ -420,7 +434,8 @@ bench-scheduler: $(benchmarked) ## measure a scheduler with many regions (REGION
 
 .PHONY: bench-raft
 bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=dir for raft.json)
-	OUT=$(if $(OUT),"$(call absolute,$(OUT))") cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
+	OUT=$(if $(OUT),"$(call absolute,$(OUT))") \
+	  cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
 
 .PHONY: bench-languages
 bench-languages: ## time the design tests on the reference solutions in Rust, Go and Python (REPEATS=3)
@@ -458,6 +473,3 @@ dist: setup-dist ## build the release programs, and write a tarball, a Debian pa
 .PHONY: loc
 loc: ## count the lines of each crate
 	@bash scripts/loc.sh
-
-#### The design track's cluster
--include lab/design/cluster/targets.mk

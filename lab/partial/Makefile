@@ -5,13 +5,20 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
+# The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
 xtask := cargo run -q --profile quick -p xtask --
+simulator := cargo run -p test-raftstore --bin sim --
 first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
   { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
-takes = $(foreach name,$(filter-out $(1) CARGO_%,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+takes = $(foreach name,$(filter-out $(1) CARGO_%,$(given_variables)),\
+  $(warning $(name) is ignored; this target takes $(1)))
+# The value of a variable, or an error with an example.
+required = $(or $($(1)),$(error $(1) is required. Example: make $(2)))
+required_seed = $(call required,SEED,$@ SEED=7)
+one_seed = $(if $(SEED),SEEDS=$(SEED))
 # A path as one word for the shell, with a leading ~/ expanded.
 quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
 
@@ -36,31 +43,30 @@ submission: setup ## pack all that is graded, and print the score to expect (PRO
 
 test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
 	$(call takes,EXERCISE $(if $(EXERCISE),,TEST )SEED SEEDS DRIVER ENGINE)
-	$(if $(filter rocksdb,$(ENGINE)),$(info $(call to_continue,THROUGH=full))$(error ENGINE=rocksdb needs the full handout, which is the last release))
+	$(if $(filter rocksdb,$(ENGINE)),$(info $(call to_continue,THROUGH=full)) \
+	  $(error ENGINE=rocksdb needs the full handout, which is the last release))
 	@bash scripts/setup.sh
 	@$(first_tools)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) $(if $(EXERCISE),test-exercise $* $(EXERCISE),test-project $* $(if $(TEST),--only $(TEST)))
+	@$(one_seed) $(xtask) make $@
 
 .PHONY: hint
 hint: setup ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=raw::get STEP=2)
 	@$(first_tools)
-	@$(xtask) $(if $(EXERCISE),hint $(EXERCISE),hunt-hint) $(if $(STEP),--step $(STEP))
+	@$(xtask) make hint
 
 .PHONY: hunt
 hunt: setup ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
 	@$(first_tools)
-	@$(xtask) hunt $(or $(PROJECT),$(error PROJECT is required. Example: make hunt PROJECT=2a OUT=dir)) \
-	  $(if $(SEED),--seed $(SEED)) $(if $(filter 0,$(HINTS)),--no-hints) \
-	  --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make hunt PROJECT=2a OUT=dir)))
+	@$(xtask) make hunt
 
 .PHONY: test-hunt
 test-hunt: setup ## in that copy: show what a client saw, or replay a seed (SEED=7 SHRINK=1 ONLY=fault:3,...)
 	$(call takes,SEED SHRINK ONLY)
-	@$(xtask) test-hunt $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(ONLY),--only $(ONLY))
+	@$(xtask) make test-hunt
 
 .PHONY: replay-test
 replay-test: setup ## rerun one graded test with a given seed, and show all its output (TEST=raw_get_1 SEED=7 SEEDS=0..9)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=raw_get_1 SEED=7))
+	@$(one_seed) $(xtask) replay-test $(call required,TEST,$@ TEST=raw_get_1 SEED=7)
 
 .PHONY: check-contract
 check-contract: setup ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
@@ -72,24 +78,25 @@ playground: setup ## run a simulated cluster in the browser: cut links, crash st
 
 .PHONY: sim-raft
 sim-raft: setup ## simulate Raft groups under faults (SEEDS=0..5000), or replay one seed step by step (REPLAY=7)
-	cargo run -p test-raft --bin sim-raft -- $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(or $(SEEDS),0..5000))
+	cargo run -p test-raft --bin sim-raft -- \
+	  $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(or $(SEEDS),0..5000))
 
 .PHONY: sim
 sim: setup ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --seeds $(or $(SEEDS),0..200)
+	$(simulator) --seeds $(or $(SEEDS),0..200)
 
 .PHONY: replay
 replay: setup ## replay one simulated seed, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+	$(simulator) --replay $(required_seed) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
 shrink: setup ## reduce a failing seed of `make sim` to the faults and operations that it needs to fail (SEED=7)
-	cargo run -p test-raftstore --bin sim -- --shrink $(or $(SEED),$(error SEED is required. Example: make shrink SEED=7))
+	$(simulator) --shrink $(required_seed)
 
 .PHONY: upgrade
 upgrade: setup ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
 	@$(first_tools)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
+	@$(xtask) make upgrade
 
 .PHONY: fmt
 fmt: ## format the code

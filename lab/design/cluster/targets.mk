@@ -1,4 +1,5 @@
-# The design track's cluster of real processes. docs/lab/design/cluster.md explains these targets.
+#### The design track's cluster
+# docs/lab/design/cluster.md explains these targets.
 
 # A value as one word for the shell, with a leading ~/ expanded.
 my_word = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
@@ -24,7 +25,8 @@ my-cluster: ## run your Raft, store and transactions as a cluster of processes (
 
 .PHONY: my-shell
 my-shell: ## open a shell on your cluster (DATA=.my-cluster)
-	@test -e $(my_data) || { echo 'error: there is no cluster in' $(my_data)'; start one with `make my-cluster`' >&2; exit 1; }
+	@test -e $(my_data) || \
+	  { echo 'error: there is no cluster in' $(my_data)'; start one with `make my-cluster`' >&2; exit 1; }
 	@$(my_installed) shell
 
 .PHONY: my-stop
@@ -39,10 +41,12 @@ my-clean: ## stop your cluster, and delete its data (DATA=.my-cluster)
 my-chaos: ## check your code under kills, pauses and partitions, and write a page (GIVEN=raft MINUTES=1 SEED=7 ONLY=kill,pause OUT=target/my-chaos)
 	$(call takes,GIVEN MINUTES SEED ONLY OUT)
 	@$(my_build)
-	@exec $(my_program) chaos $(my_given) $(call my_option,minutes,MINUTES) $(call my_option,seed,SEED) $(call my_option,only,ONLY) $(call my_option,out,OUT)
+	@exec $(my_program) chaos $(my_given) $(call my_option,minutes,MINUTES) $(call my_option,seed,SEED) \
+	  $(call my_option,only,ONLY) $(call my_option,out,OUT)
 
 .PHONY: my-bench
 my-bench: ## measure the throughput and latency of your code (GIVEN=raft CLIENTS=32 DURATION=5 OUT=target/my-bench)
 	$(call takes,GIVEN CLIENTS DURATION OUT)
 	@$(my_build)
-	@exec $(my_program) bench $(my_given) $(call my_option,clients,CLIENTS) $(call my_option,duration,DURATION) $(call my_option,out,OUT)
+	@exec $(my_program) bench $(my_given) $(call my_option,clients,CLIENTS) $(call my_option,duration,DURATION) \
+	  $(call my_option,out,OUT)

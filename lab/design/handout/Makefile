@@ -5,6 +5,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
+# The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
 xtask := cargo run -q --profile quick -p xtask --
 first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
   { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
@@ -14,14 +15,18 @@ setup = bash scripts/setup.sh $(1) && { $(first_tools); }
 unexport PROGRAM
 ifeq ($(origin PROGRAM),command line)
 xtask := PROGRAM='$(subst ','\'',$(value PROGRAM))' tinykv-tester
-setup = command -v tinykv-tester >/dev/null || { echo "error: PROGRAM needs tinykv-tester on your PATH; install the tinykv tarball or Debian package, or ask your instructor for it" >&2; exit 1; }
+setup = command -v tinykv-tester >/dev/null || { echo "error: PROGRAM needs tinykv-tester on your PATH;" \
+  "install the tinykv tarball or Debian package, or ask your instructor for it" >&2; exit 1; }
 else ifdef PROGRAM
 $(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
-takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),\
+  $(warning $(name) is ignored; this target takes $(1)))
+required = $(or $($(1)),$(error $(1) is required. A failure prints the whole command))
+one_seed = $(if $(SEED),SEEDS=$(SEED))
 # A path as one word for the shell, with a leading ~/ expanded.
 quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
 
@@ -47,22 +52,23 @@ submission: ## pack all that is graded, and print the score to expect (PROJECTS=
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
 	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
 	@$(call setup,$(if $(filter mixed,$*),raft-peer))
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
+	@$(one_seed) $(xtask) test-project design-$* \
+	  $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 
 .PHONY: replay-test
 replay-test: ## rerun one graded test with a given seed, and show all its output (TEST=name SEED=7 ONLY=fault:3,... GIVEN=raft)
 	@$(setup)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
+	@$(one_seed) $(xtask) replay-test $(call required,TEST)
 
 .PHONY: shrink
 shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7 GIVEN=raft)
 	@$(setup)
-	@SEEDS=$(or $(SEED),$(error SEED is required. A failure prints the whole command)) $(xtask) shrink-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
+	@SEEDS=$(call required,SEED) $(xtask) shrink-test $(call required,TEST)
 
 .PHONY: upgrade
 upgrade: ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
 	@$(setup)
-	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab))) $(if $(THROUGH),--through $(THROUGH)) $(if $(RELEASE),--release $(RELEASE))
+	@$(xtask) make upgrade
 
 .PHONY: fmt
 fmt: ## format the code

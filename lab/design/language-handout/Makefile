@@ -13,7 +13,8 @@ is_given = $(filter command,$(origin $(1)))
 required = $(call quoted,$(or $($(1)),$(error $(1) is required. A failure prints the whole command)))
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(call is_given,$(name)),$(name)))
-takes = $(foreach name,$(filter-out $(1) CALL_TIMEOUT,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+takes = $(foreach name,$(filter-out $(1) CALL_TIMEOUT,$(given_variables)),\
+  $(warning $(name) is ignored; this target takes $(1)))
 
 # PROGRAM replaces both commands. It is for the shell, so make must not expand it.
 unexport PROGRAM

@@ -15,6 +15,7 @@ mod hints;
 #[cfg(feature = "guided")]
 mod hunt;
 pub mod labs;
+pub mod make;
 mod markers;
 #[cfg(feature = "upkeep")]
 mod mutation;

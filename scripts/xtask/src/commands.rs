@@ -109,12 +109,13 @@ fn is_our_command(command: &str) -> bool {
     }
 }
 
-/// The Makefile, followed by those of its optional includes that this tree has.
-fn makefile() -> Result<String> {
+/// The Makefile, with the optional includes that this tree has in place. Their headings start no section.
+pub fn makefile() -> Result<String> {
     let main = fs::read_to_string(tree::root().join("Makefile")).map_err(at("Makefile"))?;
     let mut text = main.clone();
     for name in main.lines().filter_map(|line| line.strip_prefix("-include ")) {
-        text += &String::from_utf8_lossy(&tree::read_if_present(&tree::root().join(name))?.unwrap_or_default());
+        let included = tree::read_if_present(&tree::root().join(name))?.unwrap_or_default();
+        text = text.replace(&format!("-include {name}"), &String::from_utf8_lossy(&included).replace("#### ", "# "));
     }
     Ok(text)
 }
@@ -129,14 +130,18 @@ fn carry_out(page: &str, lines: &str) -> Result<()> {
     }
 }
 
+/// The name and the help of each rule that `make help` prints.
+pub fn listed(makefile: &str) -> impl Iterator<Item = (&str, &str)> {
+    makefile.lines().filter(|line| line.starts_with(char::is_lowercase)).filter_map(|line| {
+        let (rule, help) = line.split_once(" ## ")?;
+        Some((rule.split_once(':')?.0, help))
+    })
+}
+
 /// The targets that `make` lists, with all projects for `test-project%` and `test-design-%`.
 fn targets(makefile: &str, labs: &Labs) -> Targets {
-    let listed = makefile.lines().filter_map(|line| {
-        let (rule, help) = line.split_once(" ## ")?;
-        Some((rule.split_once(':')?.0, help.to_owned()))
-    });
     let mut targets = Targets::new();
-    for (name, help) in listed {
+    for (name, help) in listed(makefile) {
         match name.strip_suffix('%') {
             Some(stem) => {
                 // Each start of a guided project's id is a group, as in `2` and `2a`.
@@ -144,9 +149,9 @@ fn targets(makefile: &str, labs: &Labs) -> Targets {
                 let groups = groups.map(|group| format!("test-project{group}"));
                 let names =
                     labs.all().map(Project::make_target).chain(groups).filter(|target| target.starts_with(stem));
-                targets.extend(names.map(|target| (target, help.clone())));
+                targets.extend(names.map(|target| (target, help.to_owned())));
             }
-            None => _ = targets.insert(name.to_owned(), help),
+            None => _ = targets.insert(name.to_owned(), help.to_owned()),
         }
     }
     targets

@@ -1,7 +1,7 @@
-//! `cargo x pages`: generates the parts of the manual that repeat another page.
+//! `cargo x pages`: generates the parts of the manual that repeat another file.
 //!
-//! The book's contents come from the index, and the design projects' invariants from the reference. The copies are
-//! committed, because mdBook and the design track's tests read them as files.
+//! The book's contents come from the index, the design projects' invariants from the reference, and the make targets
+//! from the Makefile. The copies are committed, because mdBook and the design track's tests read them as files.
 //!
 //! A removed page that a release's alerts or messages cite stays as the line `Moved to [title](page.md).` It needs a
 //! redirect in the book instead of an entry in the index.
@@ -9,6 +9,7 @@
 use std::{collections::BTreeMap, fs};
 
 use crate::{
+    commands,
     error::{Error, Result, at},
     tree,
 };
@@ -17,6 +18,7 @@ const BOOK: &str = "book.toml";
 const INDEX: &str = "docs/README.md";
 const SUMMARY: &str = "docs/SUMMARY.md";
 const INVARIANTS: &str = "docs/reference/invariants.md";
+const TARGETS: &str = "docs/reference/make-targets.md";
 
 /// Marks a page whose definitions are copied. The rest of the comment lists the ids that the page defines differently.
 const COPIES_INVARIANTS: &str = "<!-- `cargo x pages` copies the definitions of docs/reference/invariants.md, except:";
@@ -39,10 +41,13 @@ pub fn generate(check: bool) -> Result<()> {
         } else if name != SUMMARY && !summary.contains(&format!("]({link})")) {
             problems.push(format!("{name} is not in the index; add it to {INDEX}"));
         }
-        let new = if name == SUMMARY { Some(summary.clone()) } else { with_definitions(&old, &invariants) };
+        let (source, new) = match name.as_str() {
+            SUMMARY => (INDEX, Some(summary.clone())),
+            TARGETS => ("the Makefile", Some(with_targets(&old, &commands::makefile()?))),
+            _ => (INVARIANTS, with_definitions(&old, &invariants)),
+        };
         match new.filter(|new| *new != old) {
             Some(_) if check => {
-                let source = if name == SUMMARY { INDEX } else { INVARIANTS };
                 problems.push(format!("{name} differs from {source}; make changes there, and run `cargo x pages`"));
             }
             Some(new) => tree::write(&tree::root().join(&name), &new)?,
@@ -79,6 +84,23 @@ fn summary_of(index: &str) -> String {
     summary
 }
 
+/// The page with a table for each section of the Makefile. The text above each table stays.
+fn with_targets(page: &str, makefile: &str) -> String {
+    const HEADER: &str = "\n| Target | Description |\n|---|---|\n";
+    let mut new = String::new();
+    for (index, section) in makefile.split("\n#### ").enumerate() {
+        let heading = format!("\n## {}\n", section.lines().next().unwrap_or_default());
+        let start = if index == 0 { Some(0) } else { page.find(&heading) };
+        new += start.and_then(|start| page[start..].split_once(HEADER)).map_or(heading.as_str(), |(text, _)| text);
+        new += HEADER;
+        for (name, help) in commands::listed(section) {
+            // A pattern is shown as one of its targets.
+            new += &format!("| `make {}` | {help} |\n", name.replace("-%", "-raft").replace('%', "1"));
+        }
+    }
+    new
+}
+
 /// The page with the reference's definitions in its tables; `None` if it does not ask for them.
 fn with_definitions(page: &str, reference: &str) -> Option<String> {
     let (exceptions, _) = page.split_once(COPIES_INVARIANTS)?.1.split_once("-->")?;
@@ -108,6 +130,17 @@ mod tests {
         let index = "# Manual\n\n## Lab\n\nSee [x](x.md).\n\n- [2A: Raft](a.md) — long\n  text\n  - [B](b.md)\n";
         let summary = summary_of(index);
         assert!(summary.ends_with("(README.md)\n\n# Lab\n\n- [2A: Raft](a.md)\n  - [B](b.md)\n"), "{summary}");
+    }
+
+    #[test]
+    fn tables_of_targets_follow_the_makefile_and_the_prose_stays() {
+        let makefile = "a: b ## one\n\tawk ':.* ## '\nb:\n#### New\nc%: ## two\n#### Kept\nd: ## three (N=1)\n";
+        let table = |name, help| format!("\n| Target | Description |\n|---|---|\n| `make {name}` | {help} |\n");
+        let old = format!("# Title\n{0}\n## Gone\n{0}\n## Kept\n\nProse.\n{0}", table("x", "old"));
+        let (a, c, d) = (table("a", "one"), table("c1", "two"), table("d", "three (N=1)"));
+        let new = format!("# Title\n{a}\n## New\n{c}\n## Kept\n\nProse.\n{d}");
+        assert_eq!(with_targets(&old, makefile), new);
+        assert_eq!(with_targets(&new, makefile), new);
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub enum Command {
     /// Check that the links in the documentation are not broken.
     #[cfg(feature = "upkeep")]
     Links,
-    /// Generate the book's contents from the index, and the design projects' invariants from the reference.
+    /// Generate the book's contents, the design projects' invariants and the tables of make targets.
     #[cfg(feature = "upkeep")]
     Pages {
         /// Write nothing, and fail if a page is out of date.

@@ -94,6 +94,7 @@ fn each_part_comes_with_its_release_and_stays() {
         assert_eq!(first_with(&format!("docs/lab/design/{part}")), Some(release), "{part}");
     }
     assert_eq!(["raft-core/", "tests/chaos/", "tests/chaos/preload"].map(first_with), [Some(2), Some(3), None]);
+    assert_eq!(first_with("tests/chaos/driver"), None);
     let languages = Language::all().unwrap();
     for name in tree::files().unwrap().iter().filter(|name| name.starts_with("docs/lab/design/")) {
         let page = name.trim_start_matches("docs/lab/design/").trim_end_matches(".md");

@@ -209,7 +209,7 @@ fn cut_to_release(mut files: Snapshot, labs: &Labs, release: Option<&[Project]>)
     for (name, text) in &mut files.texts {
         if name.ends_with(".md") {
             *text = subset::without_dead_links(name, text, exists);
-        } else if name.starts_with("lab/tools/src/") {
+        } else if name.starts_with("lab/tools/src/") || name == "storage/tests/suite/main.rs" {
             *text = subset::without_missing_modules(name, text, exists);
         }
     }
