@@ -34,11 +34,11 @@ const QUEUE: usize = 4096;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Section {
-    /// The name of the lowest level that is logged.
+    /// The lowest level that is logged: `trace`, `debug`, `info`, `warning`, `error` or `critical`.
     pub level: String,
     /// The file that lines are appended to; empty means standard error.
     pub file: PathBuf,
-    /// The format of a line.
+    /// `text`, or `json` for one object per line.
     pub format: Format,
 }
 

@@ -21,17 +21,17 @@ use crate::state::{MAX_REPLICAS, check_schedule};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "settings::File", rename_all = "kebab-case")]
 pub struct Config {
-    /// A name for this scheduler.
+    /// The scheduler's name in member lists.
     pub name: String,
-    /// `host:port` to listen on.
+    /// Listen address for gRPC and HTTP.
     pub addr: String,
-    /// `host:port` at which clients and stores reach it; empty = the same as `addr`.
+    /// Address that others connect to; empty means `addr`, which then must not be a wildcard.
     pub advertise_addr: String,
-    /// `host:port` of schedulers whose group it joins, if its data folder is empty. Empty = it founds a cluster.
+    /// Other schedulers: to join them on an empty data directory, or to find them at new addresses.
     pub join: Vec<String>,
-    /// Folder of the scheduler's state.
+    /// Data directory; created if missing.
     pub data_dir: PathBuf,
-    /// Replicas of a region, until a client changes it.
+    /// Replicas per region. Range: 1 to 9.
     pub max_replicas: u32,
     /// What it does by itself.
     pub schedule: ScheduleConfig,

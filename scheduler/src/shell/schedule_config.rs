@@ -9,26 +9,26 @@ use crate::state::{DEFAULT_SCHEDULE, MANUAL};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ScheduleConfig {
-    /// Rebuild replicas that are missing, and move those of stores that are gone or to leave.
+    /// Replace missing replicas, remove surplus ones, and drain stores that are leaving.
     pub repair: bool,
-    /// Let all stores lead about as many regions.
+    /// Even out the stores' leader counts.
     pub balance_leaders: bool,
-    /// Let all stores have about as much data.
+    /// Even out the stores' data sizes.
     pub balance_regions: bool,
-    /// After so many seconds of silence a store's replicas are rebuilt on others.
+    /// Time without a heartbeat until a store's replicas are rebuilt elsewhere. Range: 10 to 2,592,000.
     #[serde(deserialize_with = "super::config::seconds::deserialize")]
     pub max_store_down_seconds: u64,
-    /// Most replicas on their way to a store, and most on their way from it.
+    /// Concurrent replica moves to a store, and from it. Range: 1 to 1,000.
     #[serde(rename = "max-concurrent-replica-moves", alias = "replicas-at-a-time")]
     pub replicas_at_a_time: u32,
-    /// Most leaderships that are handed over at a time.
+    /// Concurrent leadership transfers. Range: 1 to 1,000.
     #[serde(rename = "max-concurrent-leader-transfers", alias = "leaders-at-a-time")]
     pub leaders_at_a_time: u32,
-    /// Keep replicas of a region in different zones, racks and hosts, as far as the labels of the stores say where these are.
+    /// Keep a region's replicas in different failure domains.
     pub spread_replicas: bool,
-    /// So many keys read and written a second make a region a hot one, which is led from a store with little to do; 0 = none is hot.
+    /// Keys read and written per second that make a region hot; 0 disables the detection.
     pub hot_region_keys: u32,
-    /// Split hot regions that are more than a store's share.
+    /// Split a hot region whose load exceeds one store's share.
     pub split_hot_regions: bool,
 }
 

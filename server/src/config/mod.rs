@@ -11,7 +11,7 @@
 //!
 //! 1. Add the field, its default and its check in the section's file.
 //! 2. For a new section, add a field to both structs in `settings.rs`, and call its check in [`Settings::parse`].
-//! 3. Add its row to `docs/reference/configuration.md`, which a test compares with `--print-config`.
+//! 3. Run `UPDATE_GOLDENFILES=1 make test TEST=manual::`, which copies its doc comment into the manual.
 
 mod rocksdb;
 mod settings;
@@ -58,34 +58,34 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ServerConfig {
-    /// `host:port` to listen on for clients and other stores.
+    /// Listen address for clients and other stores.
     pub addr: String,
-    /// `host:port` that others use to reach this store; empty = `addr`.
+    /// Address that others connect to; empty means `server.addr`.
     pub advertise_addr: String,
-    /// `host:port` of the status port (`/status`, `/metrics`, `/health`, `/ready`); empty switches it off.
+    /// Address of the HTTP status port; empty disables it.
     pub status_addr: String,
-    /// Threads of the async runtime that serves gRPC.
+    /// Threads of the async runtime that serves gRPC. Range: 1 to 1024.
     pub grpc_threads: usize,
-    /// Concurrent requests (HTTP/2 streams) that one connection may have.
+    /// Concurrent requests (HTTP/2 streams) per connection. Range: 1 to 2^20.
     pub grpc_concurrent_streams: u32,
-    /// Largest message that is accepted from a client or another store.
+    /// Largest message accepted from a client or a store. Range: 2MiB to 1GiB.
     pub grpc_max_message_size: ByteSize,
-    /// HTTP/2 window of a stream: bytes in flight without an acknowledgement.
+    /// HTTP/2 flow-control window per stream; raise it for distant stores. Range: 64KiB to under 2GiB.
     pub grpc_stream_window: ByteSize,
-    /// HTTP/2 window of a connection.
+    /// HTTP/2 window per connection, which bounds a client's unread bytes in the store. Range: 64KiB to under 2GiB.
     pub grpc_connection_window: ByteSize,
-    /// Commands of one `BatchCommands` stream that may run at a time; more wait in the stream.
+    /// Concurrent commands per `BatchCommands` stream; further ones wait. Range: 1 to 2^20.
     pub batch_concurrency: usize,
-    /// Bytes of requests that may be under way from all clients. A connection may hold no more than what it leaves free.
+    /// Quota for client requests, from their first byte until they complete. Range: 1MiB to 1TiB.
     pub request_memory: ByteSize,
-    /// `response-memory`: quota for unsent responses to all clients. A connection may hold no more than it leaves free.
+    /// Quota for responses that are not yet written to a socket. Range: 1MiB to 8GiB.
     #[serde(rename = "response-memory", alias = "answer-memory")]
     pub answer_memory: ByteSize,
-    /// Bytes of changes that may be under way to all subscribers of change feeds. A connection may hold no more than what it leaves free.
+    /// Quota for change feed events that are not yet sent. Range: 1MiB to 1TiB.
     pub feed_memory: ByteSize,
-    /// How long an orderly stop waits for requests that are still running.
+    /// How long a graceful shutdown waits for running requests.
     pub stop_timeout: Millis,
-    /// Where this store is: its `zone`, `rack` and `host`, and whatever else tools ask for. The scheduler keeps replicas apart by them.
+    /// Location labels, such as `{ zone = "a" }`.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -137,20 +137,20 @@ impl Default for LogConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct StorageConfig {
-    /// Folder of everything this store keeps; created if missing, used by one process at a time.
+    /// Data directory; created if missing, and locked by one process.
     pub data_dir: PathBuf,
-    /// RocksDB block cache of the key-value engine, shared by its column families.
+    /// RocksDB block cache of the KV engine, shared by its column families. Range: 1MiB to 1TiB.
     pub block_cache: ByteSize,
-    /// Size at which a memtable of one column family is written out.
+    /// Memtable size per column family. Range: 1MiB to 4GiB.
     pub write_buffer: ByteSize,
-    /// Free space of the disk below which nothing is added; reads and deletes go on. 0 = the disk may fill up.
+    /// Free disk space below which the store rejects new data; 0 disables the check. Range: up to 1PiB.
     pub reserve_space: ByteSize,
-    /// Longest key of the raw API.
+    /// Longest raw or transactional key; must be below `raftstore.max-entry-size`. Range: 1B to 64KiB.
     pub max_key_size: ByteSize,
-    /// Most pairs that one scan may ask for.
+    /// Largest `limit` of a raw scan. Range: 1 to 2^20.
     pub max_scan_limit: u32,
-    /// Most bytes of keys and values in the response to a raw scan or batch get; a larger response is an error.
-    /// 0 = only `server.response-memory` limits it.
+    /// Largest response to a raw scan or batch get; with 0, only `server.response-memory` limits it. Range: 0, or 64KiB
+    /// to 1GiB.
     #[serde(skip_serializing_if = "upgrade::is_unlimited")]
     pub max_response_size: ByteSize,
 }
@@ -173,55 +173,58 @@ impl Default for StorageConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RaftstoreConfig {
-    /// Length of one raft tick.
+    /// Length of a Raft tick. Range: 1ms to 1m.
     pub raft_tick: Millis,
-    /// Ticks between two heartbeats of a leader.
+    /// Ticks between a leader's heartbeats. Range: 1 to 1,000.
     pub heartbeat_ticks: usize,
-    /// Ticks without a leader before an election; drawn between this and twice this.
+    /// Election timeout in ticks, randomised between this value and twice this value; it adapts to slow disks and
+    /// links. Range: three heartbeats to 10,000.
     pub election_ticks: usize,
-    /// How long nobody uses a region before its members sleep, at least an election timeout; 0 = they never do.
+    /// Time without a write until an idle region hibernates, at least an election timeout; 0 disables hibernation.
+    /// Range: up to 24h.
     pub hibernate_after: Millis,
-    /// How far the speed of any store's clock may be off, in percent; 100 = no leases, every read asks a quorum.
+    /// Assumed bound on clock rate error, in percent; 100 disables lease reads. Range: 1 to 100.
     pub max_clock_drift: u32,
-    /// Largest command (a write of one request) that is proposed as one raft entry.
+    /// Largest write request, which becomes one Raft entry. Range: 1KiB to 32MiB.
     pub max_entry_size: ByteSize,
-    /// Locks of transactions that have written nothing yet, which leaders keep in memory; 0 = all of them are written.
+    /// Quota for in-memory pessimistic locks; 0 replicates every lock. Range: up to 1TiB.
     pub lock_memory: ByteSize,
-    /// Messages that may wait for one region.
+    /// Messages that may be queued for one region. Range: 16 to 2^24.
     pub mailbox_capacity: usize,
-    /// Threads that write the Raft log. 0 is deprecated and acts like 1.
+    /// Threads that write the Raft log; 0 is deprecated and acts like 1. Range: 0 or 1.
     pub store_io_threads: usize,
-    /// Raft messages that may wait for one other store; more are dropped and raft sends again.
+    /// Appends queued per destination store, and as many other Raft messages; Raft resends what is dropped. Range: 16
+    /// to 2^24.
     pub send_queue_capacity: usize,
-    /// How often a leader looks whether its log can be compacted.
+    /// How often a leader checks whether to compact its log. Range: 1ms to 1h.
     pub log_gc_interval: Millis,
-    /// Entries that make a compaction worth while; fewer wait for some more looks.
+    /// Entries that justify a compaction at once; fewer wait for later checks. Range: 1 to 2^32.
     pub log_gc_threshold: u64,
-    /// Entries after which a log is compacted even if a member still needs some of them; that member gets a snapshot.
+    /// Entries that force a compaction; a lagging follower then needs a snapshot. Range: the threshold to 2^40.
     pub log_gc_count_limit: u64,
-    /// Size after which a log is compacted even if a member still needs some of it.
+    /// Log size that forces a compaction, except during a catch-up. Range: 1KiB to 1TiB.
     pub log_gc_size_limit: ByteSize,
-    /// Snapshots that are sent, and as many that are received, at a time.
+    /// Concurrent snapshot transfers in each direction. Range: 1 to 1024.
     pub snapshot_concurrency: usize,
-    /// Bytes a second that all snapshots together move in each direction; 0 = no limit.
+    /// Bytes per second for all snapshots in each direction; 0 means no limit. Range: 0, or 64KiB to 1TiB.
     pub snapshot_rate: ByteSize,
-    /// Threads for work in the background, such as snapshots and split checks.
+    /// Threads for background work, such as snapshots and split checks. Range: 1 to 64.
     pub background_threads: usize,
-    /// How often a leader looks whether its region is too large.
+    /// How often a leader checks its region's size. Range: 1ms to 1h.
     pub split_check_interval: Millis,
-    /// A region with more bytes than this is split...
+    /// Size above which a region is split. Range: the split size to 1TiB.
     pub region_max_size: ByteSize,
-    /// ...into regions of about this many.
+    /// Approximate size of the resulting regions. Range: 1KiB to 1TiB.
     pub region_split_size: ByteSize,
-    /// A region with more keys than this is split...
+    /// Key count above which a region is split. Range: the split count to 2^40.
     pub region_max_keys: u64,
-    /// ...into regions of about this many.
+    /// Approximate key count of the resulting regions. Range: 2 to 2^40.
     pub region_split_keys: u64,
-    /// A peer that has heard of no leader for so long asks whether it is still a member.
+    /// Time without a leader until a peer checks whether it was removed. Range: 1s to 24h.
     pub max_leader_missing: Millis,
-    /// How often the store reports itself to the scheduler.
+    /// Interval of store heartbeats to the scheduler. Range: 100ms to 1h.
     pub store_heartbeat: Millis,
-    /// How often a leader reports its region to the scheduler when nothing changes.
+    /// Interval of region heartbeats while the region is unchanged. Range: 100ms to 1h.
     pub region_heartbeat: Millis,
 }
 
@@ -261,14 +264,17 @@ impl Default for RaftstoreConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct GcConfig {
-    /// `life-time`: how long an old version stays readable, and a transaction may run; 0 disables automatic GC.
+    /// How long old versions stay readable, and a transaction may run; 0 disables automatic GC. Range: 0, or 1s to 10
+    /// years.
     #[serde(rename = "life-time", alias = "keep")]
     pub keep: Millis,
-    /// How often the store looks for a new safe point, and removes what lies behind an earlier one.
+    /// How often a store fetches the safe point, deletes old versions and expired keys, and frees disk space. Range:
+    /// 100ms to 24h.
     pub interval: Millis,
-    /// Bytes of versions that are looked at in a second; 0 = no limit.
+    /// Bytes per second that GC scans, and separately the search for expired keys; 0 means no limit. Range: 0, or 64KiB
+    /// to 1TiB.
     pub rate: ByteSize,
-    /// Between two regions that are looked at although they may sleep: each stays awake for a while afterwards.
+    /// Pause between two regions that GC wakes. Range: up to 1h.
     pub region_pause: Millis,
 }
 

@@ -11,9 +11,9 @@ use crate::{Error, Result};
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct RocksDbConfig {
-    /// SST files that may be open at once. A quarter of the process's file limit caps it.
+    /// SST files that the KV engine keeps open; at most a quarter of `ulimit -n` is used. Range: 64 to 1,000,000.
     pub max_open_files: i32,
-    /// Flushes and compactions that may run at once.
+    /// Concurrent flushes and compactions of the KV engine. Range: 2 to 256.
     pub max_background_jobs: i32,
 }
 

@@ -6,7 +6,7 @@
 //!    parsed, like [`LocationLabels`]. [`Config`] and [`Flags`] are released and exhaustive, so they never change.
 //! 2. Follow the compiler to the two conversions below and to `process::run_with`, which name every field.
 //! 3. For a flag, add it to `Arguments` in `main.rs`.
-//! 4. Add its row to `docs/reference/configuration.md`.
+//! 4. Run `UPDATE_GOLDENFILES=1 make test TEST=manual::`, which copies its doc comment into the manual.
 
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
@@ -23,9 +23,9 @@ pub struct Settings {
     pub config: Config,
     /// `log.format`.
     pub log_format: Format,
-    /// `location-labels`.
+    /// Store labels that name failure domains, the widest first; at most 8.
     pub location_labels: LocationLabels,
-    /// `max-clock-drift`.
+    /// Assumed bound on clock rate error, in percent; 100 disables the leader's lease. Range: 1 to 100.
     pub max_clock_drift: ClockDrift,
 }
 

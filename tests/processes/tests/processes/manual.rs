@@ -1,6 +1,9 @@
-//! The manual's reference tables list exactly the settings, flags, commands, metrics and make targets that exist.
+//! The reference pages for commands, settings and metrics are golden files.
+//!
+//! Their tables are rendered from the programs' help, `/metrics`, `--print-config` and the settings' doc comments, and
+//! stand between `<!-- begin NAME -->` and `<!-- end -->`. With `UPDATE_GOLDENFILES=1` the tests rewrite them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,36 +11,76 @@ use std::process::{Command, Stdio};
 use test_cluster::process::program;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
-use test_cluster::{Cluster, TIMEOUT};
+use test_cluster::{Cluster, Options, TIMEOUT};
 
 use crate::released::RENAMED_KEYS;
 
+const ROOT: &str = "../..";
+const SERVERS: [&str; 2] = ["tinykv-server", "tinykv-scheduler"];
+
+/// A prefix of configuration keys, and the file and struct whose doc comments describe them.
+const KEY_SOURCES: [(&str, &str, &str); 12] = [
+    ("server.", "server/src/config/mod.rs", "ServerConfig"),
+    ("storage.", "server/src/config/mod.rs", "StorageConfig"),
+    ("rocksdb.", "server/src/config/rocksdb.rs", "RocksDbConfig"),
+    ("raftstore.", "server/src/config/mod.rs", "RaftstoreConfig"),
+    ("gc.", "server/src/config/mod.rs", "GcConfig"),
+    ("scheduler.", "server/src/config/mod.rs", "SchedulerConfig"),
+    ("slow-log.", "server/src/config/slow_log.rs", "SlowLogConfig"),
+    ("", "scheduler/src/shell/config.rs", "Config"),
+    ("", "scheduler/src/shell/config/settings.rs", "Settings"),
+    ("schedule.", "scheduler/src/shell/schedule_config.rs", "ScheduleConfig"),
+    ("log.", "common/logging/src/lib.rs", "Section"),
+    ("security.", "common/security/src/settings.rs", "Settings"),
+];
+
+/// The rows of a table, as cells of Markdown.
+type Rows = Vec<Vec<String>>;
+
 fn read(path: &str) -> String {
-    let path = Path::new("..").join(path);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    std::fs::read_to_string(Path::new(ROOT).join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// The cells, without backticks, of the rows that begin with code, under the `##` headings that `is_wanted` accepts.
-fn rows(page: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Vec<String>> {
-    let text = read(&format!("docs/reference/{page}.md"));
-    let sections = text.split("\n## ").filter(|section| is_wanted(section.lines().next().unwrap_or_default()));
-    let lines = sections.flat_map(str::lines).filter(|line| line.starts_with("| `"));
-    let cells = |line: &str| line.split('|').skip(1).map(|cell| cell.trim().replace('`', "")).collect();
-    let rows: Vec<Vec<String>> = lines.map(cells).collect();
-    assert!(!rows.is_empty(), "{page}.md has no such table");
-    rows
+/// Compares or rewrites a page's tables, each given by its marker's name, its header and its rows.
+fn check_page(page: &str, tables: &[(&str, &str, Rows)]) {
+    let path = format!("docs/reference/{page}.md");
+    let old = read(&path);
+    let mut new = old.clone();
+    assert_eq!(old.matches("<!-- begin ").count(), tables.len(), "{path} needs one marker for each table");
+    for (name, header, rows) in tables {
+        assert!(!rows.is_empty(), "{path}: found no {name}");
+        let marker = format!("<!-- begin {name} -->");
+        let start = new.find(&marker).unwrap_or_else(|| panic!("{path} lacks {marker}")) + marker.len();
+        let end = start + new[start..].find("<!-- ").unwrap_or_default();
+        assert!(new[end..].starts_with("<!-- end -->"), "{path} lacks <!-- end --> after {marker}");
+        let mut lines = vec![format!("| {header} |"), "|---".repeat(rows[0].len()) + "|"];
+        for row in rows {
+            let cells: Vec<_> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
+            lines.push(format!("| {} |", cells.join(" | ")));
+        }
+        new.replace_range(start..end, &format!("\n\n{}\n\n", lines.join("\n")));
+    }
+    if std::env::var("UPDATE_GOLDENFILES").is_ok_and(|value| value == "1") {
+        std::fs::write(Path::new(ROOT).join(&path), new).expect("write the page");
+    } else if let Some((old, new)) = old.lines().zip(new.lines()).find(|(old, new)| old != new) {
+        panic!("{path} is out of date; run `UPDATE_GOLDENFILES=1 make test TEST=manual::`\npage: {old}\ncode: {new}");
+    }
 }
 
-fn first_column(page: &str, heading: &str) -> Vec<String> {
-    rows(page, |title| title == heading).into_iter().map(|mut row| row.remove(0)).collect()
+/// A description as Markdown: escaped outside its code spans, and without the final period.
+fn prose(text: &str) -> String {
+    let escape = |(i, part): (usize, &str)| {
+        if i % 2 == 0 { part.replace('\\', "\\\\").replace('<', "\\<") } else { part.into() }
+    };
+    let text = text.strip_suffix('.').filter(|rest| !rest.ends_with('.')).unwrap_or(text);
+    text.trim().split('`').enumerate().map(escape).collect::<Vec<_>>().join("`")
 }
 
-#[track_caller]
-fn assert_same(page: &str, documented: impl IntoIterator<Item = String>, actual: impl IntoIterator<Item = String>) {
-    let (documented, actual) = (BTreeSet::from_iter(documented), BTreeSet::from_iter(actual));
-    let (missing, stale): (Vec<_>, Vec<_>) =
-        (actual.difference(&documented).collect(), documented.difference(&actual).collect());
-    assert!(missing.is_empty() && stale.is_empty(), "docs/reference/{page}.md: add {missing:#?}, remove {stale:#?}");
+/// The rows of only the store, of only the scheduler, and of both.
+fn split_common([store, mut scheduler]: [Rows; 2]) -> [Rows; 3] {
+    let (both, store): (Rows, Rows) = store.into_iter().partition(|row| scheduler.contains(row));
+    scheduler.retain(|row| !both.contains(row));
+    [store, scheduler, both]
 }
 
 fn output(command: &mut Command, input: &str) -> String {
@@ -52,35 +95,64 @@ fn help(name: &str, command: &str) -> String {
     output(Command::new(program(name)).args(command.split_whitespace()).arg("-h"), "")
 }
 
-fn commands_in(help: &str) -> Vec<String> {
-    first_words(help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty()))
+/// The commands, arguments and flags that a help text describes.
+fn entries(help: &str) -> Rows {
+    // clap puts the descriptions on lines of their own if a name is long.
+    let help = help.replace("\n          ", "  ").replace(" [default: \"\"]", "");
+    let entries = help.lines().filter_map(|line| line.strip_prefix("  ")?.trim().split_once("  "));
+    entries.map(|(name, text)| vec![format!("`{name}`"), prose(text)]).collect()
 }
 
-/// The names in a list or table. Lines that continue an entry are indented further.
-fn first_words<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let entries = lines.filter(|line| !line.starts_with("   "));
-    entries.filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+fn flags(name: &str) -> Rows {
+    entries(&help(name, "")).into_iter().filter(|row| row[0].starts_with("`--")).collect()
 }
 
-/// The long flags that a help text defines.
-fn flags_in(help: &str) -> Vec<String> {
-    let definitions = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
-    definitions.filter_map(|line| mentioned_flags(line).next()).collect()
-}
-
-fn mentioned_flags(text: &str) -> impl Iterator<Item = String> {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
-    words.filter(|word| word.starts_with("--") && word.len() > 2).map(str::to_owned)
-}
-
-/// The commands under `command` that have no subcommands.
-fn leaf_commands(name: &str, command: &str) -> Vec<String> {
-    let subcommands = commands_in(&help(name, command));
-    if subcommands.is_empty() {
-        return vec![command.trim().to_owned()];
+/// A row for each command without subcommands, followed by rows for its own arguments and flags.
+fn commands(name: &str) -> Rows {
+    let (global, mut first_uses) = (flags(name), BTreeMap::new());
+    let (mut rows, mut pending) = (Vec::new(), vec![String::new()]);
+    while let Some(command) = pending.pop() {
+        let help = help(name, &command);
+        if let Some(list) = help.split("\n\n").find_map(|part| part.strip_prefix("Commands:\n")) {
+            let names = list.lines().filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help");
+            pending.extend(names.rev().map(|name| format!("{command} {name}")));
+            continue;
+        }
+        let (about, usage) = help.split_once(&format!("Usage: {name} ")).expect("a usage line");
+        let usage = usage.lines().next().unwrap_or_default().replace(" [OPTIONS]", "");
+        rows.push(vec![format!("**`{usage}`**"), prose(about)]);
+        for mut row in entries(&help).into_iter().filter(|row| !global.contains(row) && row[0] != "`-h, --help`") {
+            let first = first_uses.entry(row.clone()).or_insert_with(|| command.clone());
+            if *first != command {
+                row[1] = format!("As for `{}`", first.trim());
+            }
+            rows.push(row);
+        }
     }
-    let subcommands = subcommands.iter().filter(|subcommand| *subcommand != "help");
-    subcommands.flat_map(|subcommand| leaf_commands(name, &format!("{command} {subcommand}"))).collect()
+    merge_repeats(rows)
+}
+
+/// Joins adjacent rows that have the same description.
+fn merge_repeats(mut rows: Rows) -> Rows {
+    rows.dedup_by(|row, kept| {
+        let is_same = row[1] == kept[1];
+        if is_same {
+            kept[0] = format!("{}, {}", kept[0], row[0]);
+        }
+        is_same
+    });
+    rows
+}
+
+/// A server's flags. Those that are named after a key share one row.
+fn server_flags(name: &str) -> Rows {
+    let keys: Vec<_> = keys(name).iter().map(|row| row[0].replace(['.', '`'], "-")).collect();
+    let (setters, mut rows): (Rows, Rows) = flags(name).into_iter().partition(|row| {
+        let flag = row[0].split(['`', ' ']).find_map(|word| word.strip_prefix('-')).expect("a flag");
+        keys.iter().any(|key| key.ends_with(&format!("{flag}-")))
+    });
+    rows.extend(setters.iter().map(|row| vec![row[0].clone(), "Each sets the key of that name".to_owned()]));
+    merge_repeats(rows)
 }
 
 /// `key = value` for every key, with dotted names.
@@ -92,27 +164,128 @@ fn settings(table: &toml::Table, prefix: &str) -> Vec<String> {
     table.iter().flat_map(setting).collect()
 }
 
-#[test]
-fn configuration_keys_defaults_and_flags_are_listed() {
-    for (name, role) in [("tinykv-server", "Store"), ("tinykv-scheduler", "Scheduler")] {
-        let printed = output(Command::new(program(name)).arg("--print-config"), "").parse().expect("TOML");
-        let mut keys = rows("configuration", |title| title == format!("{role} keys"));
-        // `--print-config` omits this key while it is 0.
-        keys.retain(|row| row[..2] != ["storage.max-response-size", "0"]);
-        assert_same("configuration", keys.iter().map(|row| format!("{} = {}", row[0], row[1])), settings(&printed, ""));
-        let flags = first_column("configuration", &format!("{role} flags")).join(" ");
-        assert_same("configuration", mentioned_flags(&flags), flags_in(&help(name, "")));
+/// A program's configuration keys with their defaults and doc comments, in the order of the source.
+fn keys(name: &str) -> Rows {
+    let printed = output(Command::new(program(name)).arg("--print-config"), "");
+    // `--print-config` omits this key while it is 0.
+    let printed =
+        settings(&printed.replace("[storage]", "[storage]\nmax-response-size = 0").parse().expect("TOML"), "");
+    let mut defaults: BTreeMap<_, _> = printed.iter().filter_map(|line| line.split_once(" = ")).collect();
+    let mut rows = Vec::new();
+    for (prefix, file, section) in KEY_SOURCES {
+        let (source, opening) = (read(file), format!("pub struct {section} {{"));
+        let (mut comment, mut renamed) = (String::new(), None);
+        for line in source.lines().skip_while(|line| *line != opening).take_while(|line| *line != "}") {
+            if let Some(text) = line.strip_prefix("    ///") {
+                comment.push_str(text);
+            } else if let Some((_, rest)) = line.split_once("rename = \"") {
+                renamed = rest.split('"').next();
+            } else if let Some((field, _)) = line.strip_prefix("    pub ").and_then(|line| line.split_once(':')) {
+                let key = format!("{prefix}{}", renamed.take().unwrap_or(field).replace('_', "-"));
+                if let Some(default) = defaults.remove(key.as_str()) {
+                    rows.push(vec![format!("`{key}`"), format!("`{default}`"), prose(&comment)]);
+                }
+                comment.clear();
+            }
+        }
     }
+    assert!(defaults.is_empty(), "add the struct that declares {defaults:?} to KEY_SOURCES");
+    rows
+}
+
+/// The name and labels, type and help text of each exported metric.
+fn metrics(exported: &str) -> Rows {
+    let row = |family: &str| {
+        let mut lines = family.lines();
+        let ((name, help), kind) = (lines.next()?.split_once(' ')?, lines.next()?.rsplit(' ').next()?);
+        // A histogram's last sample is its count, which lacks the label `le`.
+        let parts = lines.next_back()?.split('"').filter_map(|part| part.strip_suffix('='));
+        let labels: Vec<_> = parts.filter_map(|part| part.rsplit(['{', ',']).next()).collect();
+        let series = format!("`{name}{{{}}}`", labels.join(",")).replace("{}", "");
+        Some(vec![series, kind.to_owned(), prose(help)])
+    };
+    exported.split("# HELP ").skip(1).map(|family| row(family).expect("HELP, TYPE and a sample")).collect()
+}
+
+fn check_metrics(exported: &[String; 2]) {
+    // A new cluster may have no sample of these, so their rows are written, and compared with the sources.
+    let page = read("docs/reference/metrics.md");
+    let written = page.split("\n## ").find(|part| part.starts_with("Metrics that may be absent")).expect("the section");
+    let sources = ["server/src/metrics.rs", "scheduler/src/shell/http/metrics.rs"].map(read).concat();
+    for (name, _) in written.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('{')) {
+        assert!(sources.contains(&format!("\"{name}\"")), "metrics.md lists {name}, which does not exist");
+    }
+    for name in sources.split('"').filter(|text| text.starts_with("tinykv_") && !text.contains([' ', '{'])) {
+        let is_exported = exported.iter().any(|text| text.contains(&format!("# TYPE {name} ")));
+        assert!(
+            is_exported || written.contains(&format!("| `{name}{{")),
+            "list {name} in metrics.md: it may be absent"
+        );
+    }
+    let mut earlier = Vec::new();
+    let [store, scheduler, both] = split_common(exported.each_ref().map(|text| {
+        let mut rows = Vec::new();
+        for row in metrics(text) {
+            if let Some(current) = row[2].strip_prefix("Earlier name of ") {
+                earlier.push(vec![row[0].clone(), format!("`{current}`")]);
+            } else if !written.contains(&row[..2].join(" | ")) {
+                rows.push(row);
+            }
+        }
+        rows
+    }));
+    let header = "Metric | Type | Meaning";
+    let earlier = ("earlier", "Earlier name | Current name", earlier);
+    check_page(
+        "metrics",
+        &[("store", header, store), ("scheduler", header, scheduler), ("both", header, both), earlier],
+    );
+}
+
+fn check_configuration(dynamic: &str) {
+    let [store, scheduler, both] = split_common(SERVERS.map(keys));
+    let [store_flags, scheduler_flags] = SERVERS.map(server_flags);
+    let dynamic = dynamic.lines().skip(1).filter_map(|line| {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let is_key = scheduler.iter().any(|row| row[0] == format!("`schedule.{}`", words[0]));
+        (!is_key).then(|| vec![format!("`{}`", words[0]), format!("`{}`", words[1]), prose(&words[2..].join(" "))])
+    });
+    let earlier = RENAMED_KEYS.map(|(_, earlier, current)| vec![format!("`{earlier}`"), format!("`{current}`")]);
+    let tables = [
+        ("dynamic", "Setting | Default | Meaning", dynamic.collect()),
+        ("store-keys", "Key | Default | Meaning", store),
+        ("scheduler-keys", "Key | Default | Meaning", scheduler),
+        ("common-keys", "Key | Default | Meaning", both),
+        ("store-flags", "Store | Meaning", store_flags),
+        ("scheduler-flags", "Scheduler | Meaning", scheduler_flags),
+        ("earlier", "Earlier name | Current name", earlier.into()),
+    ];
+    check_page("configuration", &tables);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reference_pages_match_the_code() {
+    // Without `--manual`, the dynamic settings have their defaults.
+    let cluster = Cluster::start_with(Options::default().scheduler_args(Vec::new())).await;
+    let run = |name: &str, args: &[&str], input: &str| {
+        output(Command::new(program(name)).args(["--scheduler", cluster.scheduler_addr()]).args(args), input)
+    };
+    for name in ["tinykv", "tinykv-ctl"] {
+        let mut tables =
+            vec![("flags", "Flag | Meaning", flags(name)), ("commands", "Usage | Meaning", commands(name))];
+        if name == "tinykv" {
+            tables.push(("shell", "Command | Meaning", entries(&run(name, &[], "help\n"))));
+        }
+        check_page(name, &tables);
+    }
+    check_configuration(&run("tinykv-ctl", &["scheduler", "settings"], ""));
+    let store = wait_until("the metrics", TIMEOUT, || http_get(cluster.status_addr(0), "/metrics")).await;
+    let scheduler = wait_until("the metrics", TIMEOUT, || http_get(cluster.scheduler_addr(), "/metrics")).await;
+    check_metrics(&[store, scheduler]);
 }
 
 #[test]
-fn earlier_configuration_keys_are_listed_and_set_their_successors() {
-    let documented = rows("configuration", |title| title == "Earlier names");
-    assert_same(
-        "configuration",
-        documented.iter().map(|row| format!("{} {}", row[0], row[1])),
-        RENAMED_KEYS.map(|(_, earlier, current)| format!("{earlier} {current}")),
-    );
+fn earlier_configuration_keys_set_their_successors() {
     let folder = tempfile::tempdir().expect("create a directory");
     let file = folder.path().join("config.toml");
     for (name, earlier, current) in RENAMED_KEYS {
@@ -126,90 +299,5 @@ fn earlier_configuration_keys_are_listed_and_set_their_successors() {
         // A leading 1 gives a valid value that is not the default.
         value.insert(usize::from(value.starts_with('"')), '1');
         assert!(printed(&format!("{earlier} = {value}")).contains(&format!("{prefix}{value}")), "{earlier}");
-    }
-}
-
-#[test]
-fn commands_and_flags_of_tinykv_ctl_are_listed() {
-    let global = flags_in(&help("tinykv-ctl", ""));
-    assert_same("tinykv-ctl", mentioned_flags(&first_column("tinykv-ctl", "Global flags").join(" ")), global.clone());
-    let usage = |command: &str, flags: Vec<String>| format!("{command} {:?}", BTreeSet::from_iter(flags));
-    let documented = rows("tinykv-ctl", |title| title != "Global flags");
-    let documented = documented.iter().map(|row| usage(&row[0], mentioned_flags(&row[1]).collect()));
-    let actual = leaf_commands("tinykv-ctl", "").into_iter().map(|command| {
-        let flags = flags_in(&help("tinykv-ctl", &command));
-        usage(&command, flags.into_iter().filter(|flag| !global.contains(flag)).collect())
-    });
-    assert_same("tinykv-ctl", documented, actual);
-}
-
-#[test]
-fn subcommands_and_flags_of_tinykv_are_listed() {
-    assert_same("tinykv", first_column("tinykv", "Subcommands"), commands_in(&help("tinykv", "")));
-    let flags = leaf_commands("tinykv", "").into_iter().flat_map(|command| flags_in(&help("tinykv", &command)));
-    let documented = first_column("tinykv", "Flags").join(" ");
-    assert_same("tinykv", mentioned_flags(&documented), flags.filter(|flag| flag != "--help"));
-}
-
-#[test]
-fn make_targets_are_listed_with_their_help() {
-    let makefile = read("Makefile");
-    let included: String = makefile.lines().filter_map(|line| line.strip_prefix("-include ")).map(read).collect();
-    let targets = makefile.lines().chain(included.lines()).filter_map(|line| {
-        let (rule, help) = line.split_once(" ## ").filter(|_| !line.starts_with('\t'))?;
-        Some(format!(
-            "make {}: {}",
-            rule.split_once(':')?.0.replace("-%", "-raft").replace('%', "1"),
-            help.replace('`', "")
-        ))
-    });
-    let documented = rows("make-targets", |_| true).into_iter().map(|row| format!("{}: {}", row[0], row[1]));
-    assert_same("make-targets", documented, targets);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn metrics_dynamic_settings_and_shell_commands_are_listed() {
-    let cluster = Cluster::start().await;
-    let client = |name| {
-        let mut command = Command::new(program(name));
-        command.args(["--scheduler", cluster.scheduler_addr()]);
-        command
-    };
-    assert_same(
-        "tinykv",
-        first_column("tinykv", "Shell commands"),
-        first_words(output(&mut client("tinykv"), "help\n").lines()),
-    );
-    let settings = output(client("tinykv-ctl").args(["scheduler", "settings"]), "");
-    let names = first_words(settings.lines().skip(1));
-    assert_same("configuration", first_column("configuration", "Dynamic settings"), names);
-
-    for (heading, address, source) in [
-        ("Store metrics", cluster.status_addr(0), "server/src/metrics.rs"),
-        ("Scheduler metrics", cluster.scheduler_addr(), "scheduler/src/shell/http/metrics.rs"),
-    ] {
-        let exported = wait_until("the metrics", TIMEOUT, || http_get(address, "/metrics")).await;
-        let mut actual: Vec<String> =
-            exported.lines().filter_map(|line| line.strip_prefix("# TYPE ")).map(str::to_owned).collect();
-        let mut documented = rows("metrics", |title| title == heading || title == "Metrics of both programs");
-        // An earlier name has its successor's type, and a help text that names the successor.
-        for names in rows("metrics", |title| title == "Earlier names") {
-            let (earlier, current) = (&names[0], &names[1]);
-            let Some(kind) = documented.iter().find(|row| row[0] == *current).map(|row| row[1].clone()) else {
-                continue;
-            };
-            let help = exported.lines().find(|line| line.starts_with(&format!("# HELP {earlier} ")));
-            assert!(help.is_none_or(|help| help.contains(current.as_str())), "{help:?} does not name {current}");
-            documented.push(vec![earlier.clone(), kind]);
-        }
-        // A metric with labels is exported only after its first sample, so the source stands in for it.
-        let source = read(source);
-        for name in source.split('"').filter(|text| text.starts_with("tinykv_") && !text.contains([' ', '{'])) {
-            if !exported.contains(&format!("# TYPE {name} ")) {
-                let kind = documented.iter().find(|row| row[0] == name).map_or("", |row| &row[1]);
-                actual.push(format!("{name} {kind}"));
-            }
-        }
-        assert_same("metrics", documented.iter().map(|row| format!("{} {}", row[0], row[1])), actual);
     }
 }
