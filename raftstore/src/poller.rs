@@ -178,12 +178,13 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             }
         }
         for _ in 0..self.context.config.messages_per_round {
-            let message = match taken.mailbox.pop_mail() {
-                Some(Mail::Message(message)) => message,
-                Some(Mail::Applied(_)) => unreachable!("the apply worker reports only to peers"),
+            let answer = match taken.mailbox.pop_mail() {
+                Some(Mail::Message(message)) => taken.machine.on_message(message, &self.router, &self.context)?,
+                Some(Mail::Lookup(lookup)) => taken.machine.on_lookup(lookup, &self.router, &self.context)?,
+                Some(Mail::Applied(_) | Mail::ConditionalWrite(_)) => unreachable!("only peers get this mail"),
                 None => break,
             };
-            if let Some(answer) = taken.machine.on_message(message, &self.router, &self.context)? {
+            if let Some(answer) = answer {
                 self.transport.send(answer);
             }
         }
@@ -199,6 +200,8 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             match taken.mailbox.pop_mail() {
                 Some(Mail::Message(message)) => taken.machine.on_message(message, &mut effects)?,
                 Some(Mail::Applied(report)) => taken.machine.on_applied(report, &mut effects)?,
+                Some(Mail::ConditionalWrite(write)) => hooks::on_write(&mut taken.machine, *write, &mut effects),
+                Some(Mail::Lookup(_)) => unreachable!("only the store gets this mail"),
                 None => break,
             }
         }

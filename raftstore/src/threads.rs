@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crossbeam_channel::{Receiver, Sender, bounded, select, tick};
+use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, bounded, select, tick};
 use slog::{Logger, crit};
 use storage::Engine;
 
@@ -215,11 +215,19 @@ fn run_log_writer<E: Engine, T: Transport>(mut writer: LogWriter<E, T>) -> Resul
 }
 
 fn run_apply<E: Engine>(mut worker: ApplyWorker<E>) -> Result<()> {
-    let tasks = worker.tasks().clone();
-    while let Ok(first) = tasks.recv() {
-        worker.round_from(first)?;
+    worker.watch_probes();
+    let (tasks, probes) = (worker.tasks().clone(), worker.probes.clone());
+    let mut queues = Select::new();
+    queues.recv(&tasks);
+    queues.recv(&probes);
+    loop {
+        queues.ready();
+        match tasks.try_recv() {
+            Ok(first) => worker.round_from(first)?,
+            Err(TryRecvError::Empty) => worker.round()?,
+            Err(TryRecvError::Disconnected) => return Ok(()),
+        };
     }
-    Ok(())
 }
 
 fn run_worker<E: Engine>(mut worker: Worker<E>) -> Result<()> {

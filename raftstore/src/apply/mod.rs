@@ -34,7 +34,11 @@ use crate::{
     command::{AdminCallback, WriteCallback},
     error::{Error, Result},
     event::{EventKind, RegionEvent},
-    ext::{disk::Gauge, hooks, state::ApplyExtensions},
+    ext::{
+        disk::{Gauge, Probe},
+        hooks,
+        state::ApplyExtensions,
+    },
     keys,
     message::{ApplyReport, ApplyTask, ApplyWork, Proposal, Task, Waiting},
     metrics::Metrics,
@@ -107,7 +111,8 @@ pub struct ApplyWorker<E: Engine> {
     responses: Vec<Response>,
     /// The final reports to the peers that were removed in this round, by region id.
     pub(crate) destroyed: Vec<(u64, ApplyReport)>,
-    gauge: Arc<Gauge>,
+    pub(crate) gauge: Arc<Gauge>,
+    pub(crate) probes: Receiver<Probe>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) logger: Logger,
     // lab:begin FIELDS ApplyWorker  hint="your own fields; their initial values go into FIELDS ApplyWorker::initial"
@@ -124,10 +129,12 @@ impl<E: Engine> ApplyWorker<E> {
         background: Sender<Task<E::Snapshot>>,
         logger: Logger,
     ) -> Self {
+        let (gauge, probes) = router.disk_monitor().add_apply_worker();
         ApplyWorker {
             store_id,
             kv,
-            gauge: router.disk_monitor().add_apply_gauge(),
+            gauge,
+            probes,
             metrics: router.metrics().clone(),
             router,
             tasks,
@@ -149,19 +156,25 @@ impl<E: Engine> ApplyWorker<E> {
         &self.tasks
     }
 
+    /// Whether a task or a disk probe is queued.
+    pub fn has_work(&self) -> bool {
+        !self.tasks.is_empty() || !self.probes.is_empty()
+    }
+
     /// Runs one round, and returns the number of tasks in it.
     ///
     /// # Errors
     /// The engine's errors and [`Error::Corrupted`]. They are fatal: this replica can no longer follow the others.
     pub fn round(&mut self) -> Result<usize> {
-        match self.tasks.try_recv() {
-            Ok(first) => self.round_from(first),
-            Err(_) => Ok(0),
-        }
+        if self.has_work() { self.run_round(None) } else { Ok(0) }
     }
 
     /// A round that starts with a task the driver has already received.
     pub fn round_from(&mut self, first: ApplyWork) -> Result<usize> {
+        self.run_round(Some(first))
+    }
+
+    fn run_round(&mut self, first: Option<ApplyWork>) -> Result<usize> {
         self.gauge.begin();
         let done = self.apply_waiting(first);
         self.gauge.end();
@@ -172,14 +185,15 @@ impl<E: Engine> ApplyWorker<E> {
         done
     }
 
-    fn apply_waiting(&mut self, first: ApplyWork) -> Result<usize> {
+    fn apply_waiting(&mut self, mut first: Option<ApplyWork>) -> Result<usize> {
         #[cfg(not(core_only))]
-        let mut bytes = hooks::task_bytes(&first);
-        self.work(first)?;
-        let mut count = 1;
+        let mut bytes = 0;
+        let mut count = hooks::before_apply_round(self);
         while count < TASKS_PER_ROUND {
-            let Ok(task) = self.tasks.try_recv() else { break };
-            self.gauge.advance();
+            let Some(task) = first.take().or_else(|| self.tasks.try_recv().ok()) else { break };
+            if count > 0 {
+                self.gauge.advance();
+            }
             #[cfg(not(core_only))]
             {
                 bytes += hooks::task_bytes(&task);

@@ -20,7 +20,7 @@ use std::{
 
 #[cfg(not(core_only))]
 use crate::ext::memory::Charge;
-use crate::message::ApplyReport;
+use crate::message::{ApplyReport, Lookup, QueuedWrite};
 
 #[cfg(core_only)]
 type Charge = Option<()>;
@@ -28,12 +28,22 @@ type Charge = Option<()>;
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);
 
-/// An item in a mailbox. A report is no `PeerMessage` only because that released enum cannot carry today's events.
+/// An item in a mailbox. The released message enums cannot grow, so a new kind of message is a variant here.
 pub(crate) enum Mail<M> {
     /// A message from the public interface.
     Message(M),
     /// A report of the apply worker to a peer.
     Applied(ApplyReport),
+    /// A write with a condition, for a peer.
+    ConditionalWrite(Box<QueuedWrite>),
+    /// The scheduler's response to the store.
+    Lookup(Lookup),
+}
+
+impl<M> From<M> for Mail<M> {
+    fn from(message: M) -> Self {
+        Mail::Message(message)
+    }
 }
 
 /// Queue and resting place of a state machine `F` with messages `M`.
@@ -56,7 +66,7 @@ pub struct Mailbox<F, M> {
     asleep: AtomicBool,
     machine: Mutex<Option<Box<F>>>,
     #[cfg(not(without_compat))]
-    pub(crate) released_report: Option<fn(ApplyReport) -> M>,
+    pub(crate) to_released: Option<fn(Mail<M>) -> M>,
 }
 
 /// A state machine that a poller has taken out of its mailbox.
@@ -82,7 +92,7 @@ impl<F, M> Mailbox<F, M> {
             asleep: AtomicBool::new(false),
             machine: Mutex::new(Some(machine)),
             #[cfg(not(without_compat))]
-            released_report: None,
+            to_released: None,
         }
     }
 
@@ -92,11 +102,11 @@ impl<F, M> Mailbox<F, M> {
     }
 
     /// The same, and keeps `charge` while the message is queued.
-    pub(crate) fn try_push_charged(&self, message: M, charge: Charge) -> Result<(), Full<M>> {
+    pub(crate) fn try_push_charged<T: Into<Mail<M>>>(&self, message: T, charge: Charge) -> Result<(), Full<T>> {
         if self.length.load(Ordering::Relaxed) >= self.capacity {
             return Err(Full(message));
         }
-        self.push_charged(Mail::Message(message), charge);
+        self.push_charged(message.into(), charge);
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use crate::{
     error::Result,
     event::Subscribers,
     ext::{hooks, lease::Leases, state::RouterExtensions},
-    message::{PeerMessage, StoreMessage},
+    message::{Lookup, PeerMessage, StoreMessage},
     meta::SharedMeta,
     metrics::Metrics,
     peer::{Peer, PeerContext, PeerStatus},
@@ -50,6 +50,19 @@ pub trait StoreHandler<E: Engine>: Send {
         router: &Router<E>,
         context: &Arc<PeerContext<E>>,
     ) -> Result<Option<RaftMessage>>;
+
+    /// Handles the scheduler's response; by default, as a [`StoreMessage::RegionKnown`].
+    ///
+    /// # Errors
+    /// The engine's errors; they are fatal for the store.
+    fn on_lookup(
+        &mut self,
+        lookup: Lookup,
+        router: &Router<E>,
+        context: &Arc<PeerContext<E>>,
+    ) -> Result<Option<RaftMessage>> {
+        self.on_message(lookup.into(), router, context)
+    }
 }
 
 /// A mailbox in the ready queue.
@@ -115,10 +128,13 @@ impl<E: Engine> Router<E> {
     ) -> (Self, Receiver<ReadyMailbox<E>>) {
         let (ready, receiver) = unbounded();
         let capacity = config.mailbox_capacity;
+        let store = StoreMailbox::new(Box::new(store), capacity);
+        #[cfg(not(without_compat))]
+        let store = store.with_released_lookups();
         let shared = Shared {
             peers: RwLock::new(BTreeMap::new()),
             awake: Mutex::new(BTreeMap::new()),
-            store: Arc::new(Mailbox::new(Box::new(store), capacity)),
+            store: Arc::new(store),
             ready,
             shortcut: OnceLock::new(),
             capacity,
@@ -136,7 +152,7 @@ impl<E: Engine> Router<E> {
         let region_id = peer.region_id();
         let mailbox = Mailbox::new(peer, self.shared.capacity);
         #[cfg(not(without_compat))]
-        let mailbox = mailbox.with_released_reports();
+        let mailbox = mailbox.with_released_messages();
         let mailbox = Arc::new(mailbox);
         self.awake().insert(region_id, mailbox.clone());
         let before = self.peers_mut().insert(region_id, mailbox);
@@ -170,11 +186,10 @@ impl<E: Engine> Router<E> {
     /// Refuses what is in a closed mailbox.
     fn empty(&self, region_id: u64, mailbox: &PeerMailbox<E>) {
         for mail in mailbox.drain_mail() {
-            let Mail::Message(message) = mail else { continue };
-            if matches!(message, PeerMessage::Raft(_) | PeerMessage::Snapshot(_)) {
+            if matches!(mail, Mail::Message(PeerMessage::Raft(_) | PeerMessage::Snapshot(_))) {
                 self.shared.metrics.messages_dropped.inc();
             }
-            message.refuse(Refusal::RegionNotFound { region_id });
+            mail.refuse(Refusal::RegionNotFound { region_id });
         }
     }
 
@@ -286,7 +301,7 @@ impl<E: Engine> Router<E> {
             self.shared.metrics.commands_refused.inc();
             return (command.callback)(Err(refusal));
         }
-        self.send_command(command.header.region_id, PeerMessage::Write(command));
+        self.send_mail(command.header.region_id, hooks::mail_of(command));
     }
 
     /// Reads from a region. Its callback gets the result or the error, possibly at once and on the calling thread.
@@ -308,6 +323,10 @@ impl<E: Engine> Router<E> {
     }
 
     pub(crate) fn send_command(&self, region_id: u64, message: PeerMessage<E::Snapshot>) {
+        self.send_mail(region_id, Mail::Message(message));
+    }
+
+    fn send_mail(&self, region_id: u64, message: Mail<PeerMessage<E::Snapshot>>) {
         let Some(mailbox) = self.mailbox(region_id) else {
             self.shared.metrics.commands_refused.inc();
             return message.refuse(Refusal::RegionNotFound { region_id });
@@ -358,8 +377,8 @@ impl<E: Engine> Router<E> {
     }
 
     #[cfg(core_only)]
-    fn try_push<F, M>(&self, mailbox: &Mailbox<F, M>, message: M) -> Result<(), Full<M>> {
-        mailbox.try_push(message)
+    fn try_push<F, M, T: Into<Mail<M>>>(&self, mailbox: &Mailbox<F, M>, message: T) -> Result<(), Full<T>> {
+        mailbox.try_push_charged(message, None)
     }
 
     fn push_raft(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, message: PeerMessage<E::Snapshot>) {
@@ -379,6 +398,11 @@ impl<E: Engine> Router<E> {
     /// Delivers the scheduler's response to a request of the store itself.
     pub fn store_answer(&self, message: StoreMessage) {
         self.shared.store.push(message);
+        self.notify_store();
+    }
+
+    pub(crate) fn deliver_lookup(&self, lookup: Lookup) {
+        self.shared.store.push_mail(Mail::Lookup(lookup));
         self.notify_store();
     }
 

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use proto::{eraftpb::ConfChangeV2, keyspace::of_region, metapb::Region, raft_serverpb::RaftTruncatedState};
-use storage::Engine;
 
 use crate::{
-    batch::{Mail, Mailbox, PeerMailbox},
     event::{
         ChangeCause, DataChange, EventKind, EventSubscriber, Interest, RegionChange, RegionEvent, Split, Subscribers,
     },
     ext::ExtensionCause,
-    message::{ApplyReport, PeerMessage},
+    message::ApplyReport,
     snapshot::SnapshotId,
     split::Growth,
 };
@@ -233,39 +231,6 @@ impl Subscribers {
     }
 }
 
-impl<E: Engine> PeerMailbox<E> {
-    /// Makes [`Mailbox::pop`] return the apply worker's reports as [`PeerMessage::Applied`].
-    pub(crate) fn with_released_reports(mut self) -> Self {
-        self.released_report = Some(|ApplyReport { index, events, growth }| {
-            PeerMessage::Applied(Applied { index, events: events.into_iter().map(Into::into).collect(), growth })
-        });
-        self
-    }
-}
-
-impl<F, M> Mailbox<F, M> {
-    /// The next message.
-    #[deprecated(note = "let a `RaftPoller` handle the mailbox")]
-    pub fn pop(&self) -> Option<M> {
-        self.pop_mail().map(|mail| self.message_of(mail))
-    }
-
-    /// Takes all messages.
-    #[deprecated(note = "let a `RaftPoller` handle the mailbox")]
-    pub fn drain(&self) -> Vec<M> {
-        self.drain_mail().into_iter().map(|mail| self.message_of(mail)).collect()
-    }
-
-    fn message_of(&self, mail: Mail<M>) -> M {
-        match mail {
-            Mail::Message(message) => message,
-            Mail::Applied(report) => {
-                self.released_report.expect("invariant: only registered peers get reports")(report)
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
@@ -273,7 +238,7 @@ mod tests {
     use proto::EpochVersion;
 
     use super::*;
-    use crate::fixture::{Fixture, REGION, epoch, region};
+    use crate::fixture::{REGION, epoch, region};
 
     impl Subscriber for Mutex<Vec<Event>> {
         fn take(&self, event: &Event) {
@@ -301,15 +266,5 @@ mod tests {
             assert_eq!(seen.name(), change.name());
             assert_eq!(RegionEvent::from(released), event);
         }
-    }
-
-    #[test]
-    fn a_released_poller_passes_the_apply_workers_reports_to_the_peer() {
-        let mailbox = PeerMailbox::new(Box::new(Fixture::new().load(&region(&[11]))), 1).with_released_reports();
-        let mut taken = Arc::new(mailbox).take().unwrap();
-        let events = vec![RegionEvent::new(REGION, 0, 0, EventKind::Removed)];
-        taken.mailbox.push_mail(Mail::Applied(ApplyReport { index: 0, events, growth: Growth::default() }));
-        taken.machine.on_message(taken.mailbox.pop().unwrap(), &mut Default::default()).unwrap();
-        assert!(!taken.machine.is_serving());
     }
 }

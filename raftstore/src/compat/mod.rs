@@ -3,6 +3,7 @@
 #![allow(deprecated)]
 
 mod event;
+mod queues;
 mod snapshot;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::collections::BTreeSet;
 use proto::errorpb;
 use storage::Engine;
 
+pub(crate) use self::queues::wake_released_driver;
 pub use self::{
     event::{Applied, Cause, Change, Event, Subscriber, What},
     snapshot::Origin,

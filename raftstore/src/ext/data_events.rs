@@ -30,7 +30,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// Returns where in the batch the changes of the next entry will begin. A compare-and-swap begins a new batch
     /// anyway.
-    pub(crate) fn begin_followed(&mut self, region: &ApplyRegion, write: &Write) -> Result<usize> {
+    pub(in crate::ext) fn begin_followed(&mut self, region: &ApplyRegion, write: &Write) -> Result<usize> {
         if region.ext.interest == Interest::Replaced || matches!(write, Write::CompareAndSwap(_)) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
             self.flush()?;
@@ -39,7 +39,7 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Emits the entry's writes, which are the batch's operations starting at `from`.
-    pub(crate) fn emit_writes(&mut self, region: &mut ApplyRegion, entry: &Entry, from: usize) -> Result<()> {
+    pub(in crate::ext) fn emit_writes(&mut self, region: &mut ApplyRegion, entry: &Entry, from: usize) -> Result<()> {
         let kind = match self.writes(region, from) {
             Ok(writes) => EventKind::Written(writes),
             // The entry itself needs nothing of what was there.
@@ -89,7 +89,7 @@ impl<E: Engine> Router<E> {
 
 impl<E: Engine> Peer<E> {
     /// Starts a subscription to the region's writes, unless a pending snapshot would end it at once.
-    pub(crate) fn on_follow(&mut self, interest: Interest, effects: &mut Effects<E>) -> Result<()> {
+    pub(in crate::ext) fn on_follow(&mut self, interest: Interest, effects: &mut Effects<E>) -> Result<()> {
         if !self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
             return Ok(());
         }

@@ -32,13 +32,13 @@ impl Drain {
 
 impl<E: Engine> Peer<E> {
     /// The store is about to stop.
-    pub(crate) fn on_drain(&mut self, done: HandedOver) {
+    pub(in crate::ext) fn on_drain(&mut self, done: HandedOver) {
         self.ext.drain.waiting.push(done);
         self.continue_drain();
     }
 
     /// Starts a transfer if one is needed and none is running. Called at every tick.
-    pub(crate) fn continue_drain(&mut self) {
+    pub(in crate::ext) fn continue_drain(&mut self) {
         if !self.must_drain() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
             return;
         }
@@ -50,7 +50,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts a transfer, and remembers the target so that the next attempt prefers another one.
-    pub(crate) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
+    pub(in crate::ext) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
         self.ext.drain.tried = to;
         // What is here already gets into the log before it closes.
         self.propose_waiting_writes();
@@ -62,12 +62,12 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether this peer was the target of the last transfer.
-    pub(crate) fn was_tried(&self, id: u64) -> bool {
+    pub(in crate::ext) fn was_tried(&self, id: u64) -> bool {
         self.ext.drain.tried == id
     }
 
     /// Calls the callbacks once the drain is complete, or if there is no successor.
-    pub(crate) fn finish_drain(&mut self) {
+    pub(in crate::ext) fn finish_drain(&mut self) {
         if !self.ext.drain.is_waited_for() {
             return;
         }

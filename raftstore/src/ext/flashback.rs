@@ -74,7 +74,7 @@ pub fn region_after(region: &Region, request: &AdminRequest) -> Region {
 
 impl<E: Engine> ApplyWorker<E> {
     /// Starts or ends a flashback. The region state is synced, so that the epoch never decreases after a crash.
-    pub(crate) fn apply_flashback(
+    pub(in crate::ext) fn apply_flashback(
         &mut self,
         region: &mut ApplyRegion,
         entry: &Entry,

@@ -80,7 +80,11 @@ pub(crate) fn is_empty(reader: &impl Reader, region: &Region) -> storage::Result
 
 impl<E: Engine> ApplyWorker<E> {
     /// Executes the command on a region whose epoch was checked.
-    pub(crate) fn assign(&mut self, region: &mut ApplyRegion, entry: &Entry) -> Result<Result<AdminResponse, Refusal>> {
+    pub(in crate::ext) fn assign(
+        &mut self,
+        region: &mut ApplyRegion,
+        entry: &Entry,
+    ) -> Result<Result<AdminResponse, Refusal>> {
         let before = region.region.clone();
         let keyspace = match keyspace_for(&before) {
             Ok(keyspace) => keyspace,
@@ -103,7 +107,7 @@ impl<E: Engine> ApplyWorker<E> {
 
 impl<E: Engine> Peer<E> {
     /// Returns the command if the region can be assigned, and if every member of the cluster can apply it.
-    pub(crate) fn check_assignment(&self) -> Result<AdminRequest, Refusal> {
+    pub(in crate::ext) fn check_assignment(&self) -> Result<AdminRequest, Refusal> {
         keyspace_for(&self.region)?;
         match self.context.meta.features().require_format(proto::format::SECOND, "keyspaces") {
             Ok(()) => Ok(command()),

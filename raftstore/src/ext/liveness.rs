@@ -189,7 +189,7 @@ impl<E: Engine> Router<E> {
 }
 
 impl SharedMeta {
-    pub(crate) fn unheard_stores(&self) -> MutexGuard<'_, Vec<u64>> {
+    pub(in crate::ext) fn unheard_stores(&self) -> MutexGuard<'_, Vec<u64>> {
         self.ext.unheard_stores.lock().expect("invariant: the lock is not poisoned")
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 
 impl<E: Engine> Peer<E> {
     /// Handles an event; see [`Peer::on_event`]. When the version changes, the earlier locks are in the engine.
-    pub(crate) fn update_memory_locks(&mut self, event: &RegionEvent) {
+    pub(in crate::ext) fn update_memory_locks(&mut self, event: &RegionEvent) {
         let (region_id, is_leader) = (self.region.id, self.is_leader());
         match &event.kind {
             EventKind::BecameLeader => {}
@@ -30,7 +30,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Puts the locks into the log. From now on that is where they belong.
-    pub(crate) fn log_locks(&mut self) {
+    pub(in crate::ext) fn log_locks(&mut self) {
         self.ext.are_locks_logged = true;
         let locks = self.context.locks.close(self.region.id, self.leadership.term);
         if !locks.is_empty() {
@@ -40,7 +40,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Keeps locks in memory again if the transfer or version change has failed. Called at every tick.
-    pub(crate) fn resume_memory_locks(&mut self) {
+    pub(in crate::ext) fn resume_memory_locks(&mut self) {
         let is_moving = self.node.raft.transfer_target().is_some()
             || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
             || self.must_drain();

@@ -31,7 +31,7 @@ const MAX_DEFERRED: usize = 64;
 
 impl<E: Engine> Peer<E> {
     /// Handles a read that any replica may serve.
-    pub(crate) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
+    pub(in crate::ext) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
         match self.is_leader() {
             true => self.on_read(command),
             false => self.admit_read(self.check_replica(&command.header, ts), command, ts),
@@ -46,7 +46,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles a follower's ReadIndex request.
-    pub(crate) fn on_forwarded_read(&mut self, message: Message) {
+    pub(in crate::ext) fn on_forwarded_read(&mut self, message: Message) {
         if !self.is_leader() {
             return;
         }
@@ -67,14 +67,14 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Retries the requests that waited for async commits.
-    pub(crate) fn retry_forwarded_reads(&mut self) {
+    pub(in crate::ext) fn retry_forwarded_reads(&mut self) {
         for message in std::mem::take(&mut self.ext.deferred_reads) {
             self.on_forwarded_read(message);
         }
     }
 
     /// Repeats a follower's ReadIndex requests, which may have been lost. Called at every tick.
-    pub(crate) fn resend_read_index(&mut self) {
+    pub(in crate::ext) fn resend_read_index(&mut self) {
         let (now, timeout) = (self.ticks.now(), self.context.config.heartbeat_ticks as u64);
         if self.is_leader() {
             return;

@@ -295,7 +295,7 @@ impl<E: Engine> Router<E> {
     }
 
     /// Ends the waits that have reached a limit. Called at every tick.
-    pub(crate) fn expire_waits(&self) {
+    pub(in crate::ext) fn expire_waits(&self) {
         let Watchdog { limits, state } = &self.ext().watchdog;
         let (mut waits, were_stalled) = {
             let mut state = lock(state);

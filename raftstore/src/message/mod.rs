@@ -9,14 +9,17 @@ use std::sync::Arc;
 use proto::{eraftpb::Snapshot, metapb::Region, raft_serverpb::RaftMessage};
 
 use crate::{
+    batch::Mail,
     command::{AdminCommand, ReadCommand, WriteCommand},
     env::{KnownRegion, SplitIds},
     event::Interest,
+    ext::expiry::Condition,
     refusal::Refusal,
     snapshot::{ReceivedSnapshot, SnapshotId, Ticket},
     split::{Checked, CutPolicy},
 };
 
+pub use crate::ext::recovery::lookup::Lookup;
 pub(crate) use apply::ApplyReport;
 pub use apply::{ApplyTask, ApplyWork, DestroyTask, Proposal, SnapshotRequest, Waiting};
 pub use background::{GenerateTask, LogGcTask, SplitCheckTask, Task};
@@ -118,11 +121,11 @@ pub enum PeerMessage<S> {
         /// The store.
         store_id: u64,
     },
-    /// From the store: another store has become silent, has restarted, or is back.
+    /// From the store: the liveness, scheduler contact or disk of a store has changed, which may end hibernation.
     Neighbour {
-        /// The other store.
+        /// That store.
         store_id: u64,
-        /// Whether it is alive.
+        /// False if it is silent, has restarted, or is another store that has lost the scheduler.
         lives: bool,
     },
 }
@@ -154,6 +157,26 @@ impl<S> PeerMessage<S> {
             | PeerMessage::Neighbour { .. } => {}
         }
     }
+}
+
+impl<S> Mail<PeerMessage<S>> {
+    /// See [`PeerMessage::refuse`].
+    pub(crate) fn refuse(self, reason: Refusal) {
+        match self {
+            Mail::Message(message) => message.refuse(reason),
+            Mail::ConditionalWrite(write) => (write.command.callback)(Err(reason)),
+            Mail::Applied(_) | Mail::Lookup(_) => {}
+        }
+    }
+}
+
+/// A write that waits for its proposal.
+pub(crate) struct QueuedWrite {
+    pub command: WriteCommand,
+    /// The size of the request, including its condition.
+    pub bytes: usize,
+    /// What an extension checks before it proposes the write. A client's write has none.
+    pub condition: Option<Condition>,
 }
 
 /// What comes into the mailbox of the store itself.

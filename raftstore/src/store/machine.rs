@@ -14,7 +14,7 @@ use crate::{
     env::SchedulerLink,
     error::Result,
     ext::{hooks, liveness::LivingStores, state::StoreExtensions},
-    message::StoreMessage,
+    message::{Lookup, StoreMessage},
     peer::PeerContext,
 };
 
@@ -69,5 +69,14 @@ impl<E: Engine> StoreHandler<E> for StoreMachine {
             ControlFlow::Continue(message) => create::on_raft_message(*message, router, context),
             ControlFlow::Break(response) => Ok(response),
         }
+    }
+
+    fn on_lookup(
+        &mut self,
+        lookup: Lookup,
+        router: &Router<E>,
+        context: &Arc<PeerContext<E>>,
+    ) -> Result<Option<RaftMessage>> {
+        hooks::on_lookup(self, lookup, router, context).map(|()| None)
     }
 }

@@ -264,3 +264,24 @@ fn health_names_very_slow_disks_if_most_are_and_leadership_stays() {
     assert_eq!(reported.map(|disk| disk == DiskConditionExt::VerySlow as i32), [true, true, false]);
     assert_eq!(cluster.leader(), Some(leader));
 }
+
+#[test]
+fn a_probe_reaches_the_kv_engine_and_queues_a_task_only_for_a_released_driver() {
+    for (watches_probes, tasks) in [(true, 0), (false, 1)] {
+        let (mut cluster, _, [store, _]) = cluster();
+        cluster.lazy.insert(store);
+        let parts = cluster.store(store).parts.as_ref().unwrap();
+        parts.router.disk_monitor().watch("data".to_owned());
+        if watches_probes {
+            parts.apply_workers[0].watch_probes();
+        }
+        cluster.tick(5 * SECOND);
+
+        let parts = cluster.store(store).parts.as_mut().unwrap();
+        let (worker, batches) = (&mut parts.apply_workers[0], &parts.router.metrics().apply_batches);
+        let before = batches.get();
+        assert_eq!((worker.has_work(), worker.tasks().len()), (true, tasks));
+        assert_eq!(worker.round().unwrap(), 1 + tasks);
+        assert_eq!((worker.has_work(), batches.get()), (false, before + 1));
+    }
+}

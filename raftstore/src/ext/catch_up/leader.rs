@@ -134,7 +134,7 @@ impl Follower {
 
 impl<E: Engine> Peer<E> {
     /// Sends the batches that were granted, and requests the next ones. Called before the round's `Ready`s.
-    pub(crate) fn pace_followers(&mut self) {
+    pub(in crate::ext) fn pace_followers(&mut self) {
         if !self.node.raft.is_leader() || self.context.meta.ext.catch_up.reader.get().is_none() {
             self.ext.followers = Followers::default();
             return;
@@ -158,7 +158,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Charges the entries in flight. Called after the round's `Ready`s.
-    pub(crate) fn charge_followers(&mut self) {
+    pub(in crate::ext) fn charge_followers(&mut self) {
         for follower in &mut self.ext.followers.list {
             follower.charge(self.node.raft.tracker().get(follower.id), self.ticks.now());
         }

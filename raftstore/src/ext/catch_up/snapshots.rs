@@ -23,7 +23,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Keeps the region's size within a factor of two while a follower lags. Called at every tick.
-    pub(crate) fn measure_for_catch_up(&mut self, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn measure_for_catch_up(&mut self, effects: &mut Effects<E>) {
         let (raft, overhead) = (&self.node.raft, self.snapshot_overhead());
         let mut followers = self.ext.followers.list.iter().filter_map(|follower| raft.tracker().get(follower.id));
         if self.splits.size.may_have_doubled(overhead)
@@ -43,7 +43,7 @@ impl<E: Engine> Peer<E> {
 
     /// The index after which followers are being sent old entries. Compacting those would start a snapshot, after
     /// which the follower would lag as far again.
-    pub(crate) fn needed_by_catch_up(&self) -> Option<u64> {
+    pub(in crate::ext) fn needed_by_catch_up(&self) -> Option<u64> {
         let (raft, limit) = (&self.node.raft, self.max_backlog().unwrap_or(self.context.config.split.split_bytes));
         let next = self.ext.followers.list.iter().filter_map(|follower| {
             let progress = raft.tracker().get(follower.id)?;
@@ -74,7 +74,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Charges the snapshots in progress. Returns false if Raft wants another, and its destination has no room.
-    pub(crate) fn charge_snapshots(&mut self) -> bool {
+    pub(in crate::ext) fn charge_snapshots(&mut self) -> bool {
         let (mut followers, now) = (std::mem::take(&mut self.ext.followers.list), self.ticks.now());
         let (generation, config) = (&self.node.store().generation, &self.context.config);
         let (mut is_needed, mut is_granted) = (false, false);

@@ -23,7 +23,7 @@ pub(crate) struct CatchingUp(Mutex<BTreeMap<u64, u64>>);
 
 impl StoreMachine {
     /// Updates this store's status at a tick. Returns whether it has changed.
-    pub(crate) fn refresh_catch_up<E: Engine>(&mut self, router: &Router<E>) -> bool {
+    pub(in crate::ext) fn refresh_catch_up<E: Engine>(&mut self, router: &Router<E>) -> bool {
         let meta = router.meta();
         let is_isolated =
             if self.ticks == 0 { meta.lock().stores().len() > 1 } else { self.ext.neighbours.is_isolated() };
@@ -36,7 +36,7 @@ impl StoreMachine {
     }
 
     /// Completes the pings among `messages`.
-    pub(crate) fn announce_catch_up<E: Engine>(&self, router: &Router<E>, messages: &mut [RaftMessage]) {
+    pub(in crate::ext) fn announce_catch_up<E: Engine>(&self, router: &Router<E>, messages: &mut [RaftMessage]) {
         let lagging = router.meta().ext.catch_up.lagging_stores();
         for ping in messages.iter_mut().filter(|message| is_liveness_ping(message)) {
             let extra = ping.extra_msg.get_or_insert_default();
@@ -46,7 +46,7 @@ impl StoreMachine {
     }
 
     /// Handles another store's ping.
-    pub(crate) fn record_catch_up<E: Engine>(&self, router: &Router<E>, ping: &RaftMessage) {
+    pub(in crate::ext) fn record_catch_up<E: Engine>(&self, router: &Router<E>, ping: &RaftMessage) {
         let (Some(from), Some(extra)) = (&ping.from_peer, &ping.extra_msg) else { return };
         let (mut stores, until) = (lock(&router.meta().ext.catching_up.0), self.ticks + HOLD_TICKS);
         match extra.wait_data {
@@ -61,7 +61,7 @@ impl StoreMachine {
 
 impl<E: Engine> Peer<E> {
     /// Whether a member's store is catching up, in this region or in others. A silent store cannot say so, and counts too.
-    pub(crate) fn is_on_lagging_store(&self, peer_id: u64) -> bool {
+    pub(in crate::ext) fn is_on_lagging_store(&self, peer_id: u64) -> bool {
         let member = self.region.peers.iter().find(|peer| peer.id == peer_id);
         let is_paced = self.context.meta.ext.catch_up.reader.get().is_some();
         is_paced && !self.is_on_live_store(peer_id)

@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl<E: Engine> ApplyWorker<E> {
-    pub(crate) fn reach_marker(&mut self, region: &ApplyRegion, index: u64, check_id: u64) -> Result<()> {
+    pub(in crate::ext) fn reach_marker(&mut self, region: &ApplyRegion, index: u64, check_id: u64) -> Result<()> {
         let Some(waiting) = self.router.checks().take(region.peer.id, check_id) else { return Ok(()) };
         // Earlier entries may still be in the batch.
         put_apply_state(&mut self.batch, region.region.id, &region.state);

@@ -25,7 +25,7 @@ fn log_entries(message: &eraftpb::Message) -> &[eraftpb::Entry] {
 
 impl<E: Engine> Peer<E> {
     /// The envelope that marks a message's entries as required, or an empty one.
-    pub(crate) fn disk_envelope(&self, message: &eraftpb::Message) -> Bytes {
+    pub(in crate::ext) fn disk_envelope(&self, message: &eraftpb::Message) -> Bytes {
         let (disks, raft) = (&self.context.meta.ext.disks, &self.node.raft);
         let is_required = !log_entries(message).is_empty()
             && disks.is_any_short()
@@ -44,7 +44,7 @@ impl<E: Engine> Peer<E> {
 
     /// Publishes the followers that have not responded for two election timeouts, such as a corrupted replica on a
     /// running store. Called at every tick.
-    pub(crate) fn track_silent_followers(&mut self) {
+    pub(in crate::ext) fn track_silent_followers(&mut self) {
         let (disks, before) = (&self.context.meta.ext.disks, std::mem::take(&mut self.ext.silent_ticks));
         if self.is_leader() && disks.is_any_short() && disks.has_full_replica(&self.region) {
             let ticks_of = |id| before.iter().find(|(other, _)| *other == id).map_or(0, |(_, ticks)| *ticks);
@@ -60,7 +60,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the disk has space for a received message. Raft treats any other as lost, and sends it again.
-    pub(crate) fn admit_message(&self, message: &RaftMessage) -> bool {
+    pub(in crate::ext) fn admit_message(&self, message: &RaftMessage) -> bool {
         let disk = &self.context.meta.ext.disks.local;
         let Some(inner) = message.message.as_ref().filter(|_| disk.state() == DiskState::Full) else { return true };
         let bytes: u64 = log_entries(inner).iter().map(|entry| entry.data.len() as u64).sum();
@@ -72,7 +72,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Admits one admin command at a time while the quorum needs a full follower, which may accept none of them.
-    pub(crate) fn check_space_for_admin(&self) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_space_for_admin(&self) -> Result<(), Refusal> {
         let is_pending = !self.proposals.proposed.is_empty();
         if is_pending && self.context.meta.ext.disks.needs_full_follower(&self.region, &self.peer) {
             return Err(self.must_wait_for_space("take another command"));
@@ -82,7 +82,7 @@ impl<E: Engine> Peer<E> {
 
     /// Rejects a conf change after which the quorum needs a full follower. If it needs one already, a follower that has
     /// caught up still counts, so that full replicas can be replaced.
-    pub(crate) fn check_space_for_conf_change(&self, changes: &[ChangePeerRequest]) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_space_for_conf_change(&self, changes: &[ChangePeerRequest]) -> Result<(), Refusal> {
         let (disks, raft) = (&self.context.meta.ext.disks, &self.node.raft);
         // After a majority loss every survivor is needed anyway, and only conf changes end that.
         if !disks.is_any_short() || changes.is_empty() || raft.tracker().needs_all() {
@@ -97,7 +97,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A merge needs every replica. With a full one, the source would stay frozen until the merge times out.
-    pub(crate) fn check_space_for_merge(&self) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_space_for_merge(&self) -> Result<(), Refusal> {
         if self.context.meta.ext.disks.has_full_replica(&self.region) {
             return Err(self.must_wait_for_space("merge"));
         }

@@ -11,6 +11,8 @@ pub(crate) struct Gauge {
     is_working: AtomicBool,
     /// Whether a step has ended since the last sample.
     has_advanced: AtomicBool,
+    /// Whether the driver starts a round for a probe alone.
+    pub(super) watches_probes: AtomicBool,
 }
 
 impl Gauge {

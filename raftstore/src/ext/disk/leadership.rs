@@ -27,7 +27,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The condition of a member's disk.
-    pub(crate) fn disk_condition_of(&self, peer_id: u64) -> DiskCondition {
+    pub(in crate::ext) fn disk_condition_of(&self, peer_id: u64) -> DiskCondition {
         match self.region.peers.iter().find(|peer| peer.id == peer_id) {
             Some(peer) if peer.id == self.peer.id => self.disk_monitor().condition(),
             Some(peer) => self.disk_monitor().condition_of(peer.store_id),
@@ -35,12 +35,12 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    pub(crate) fn is_on_hung_disk(&self, peer_id: u64) -> bool {
+    pub(in crate::ext) fn is_on_hung_disk(&self, peer_id: u64) -> bool {
         self.disk_condition_of(peer_id) == DiskCondition::Hung
     }
 
     /// The voters that should take over from this leader because of its disk.
-    pub(crate) fn faster_voters(&self) -> Vec<metapb::Peer> {
+    pub(in crate::ext) fn faster_voters(&self) -> Vec<metapb::Peer> {
         let stores = if self.is_leader() { self.disk_monitor().successors() } else { Vec::new() };
         if stores.is_empty() {
             return Vec::new();
@@ -56,7 +56,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Acts on the condition of this store's disk. Called at every tick.
-    pub(crate) fn avoid_slow_disk(&mut self) {
+    pub(in crate::ext) fn avoid_slow_disk(&mut self) {
         let condition = self.disk_monitor().condition();
         self.node.set_priority(if self.ext.is_corrupted || condition != DiskCondition::Healthy {
             LOW_PRIORITY
@@ -83,7 +83,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A leader that chooses this peer despite its disk has no better target, so the voters must not reject it.
-    pub(crate) fn reset_priority_for_transfer(&mut self, message: &Message) {
+    pub(in crate::ext) fn reset_priority_for_transfer(&mut self, message: &Message) {
         if message.msg_type() == MessageType::MsgTimeoutNow && !self.ext.is_corrupted {
             self.node.set_priority(0);
         }
@@ -91,7 +91,7 @@ impl<E: Engine> Peer<E> {
 
     /// Whether Raft gets no ticks and no messages, as if the process were paused. Otherwise a follower would queue
     /// entries and responses for as long as its disk hangs. It first learns the leader, to redirect clients.
-    pub(crate) fn is_paused_by_disk(&self) -> bool {
+    pub(in crate::ext) fn is_paused_by_disk(&self) -> bool {
         self.readies.in_flight() >= MAX_HUNG_READIES
             && self.disk_monitor().condition() == DiskCondition::Hung
             && !self.is_leader()
@@ -106,13 +106,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether a paused peer drops this message. It still follows a new leader, which costs one `Ready` per term.
-    pub(crate) fn drops_while_paused(&self, message: &Message) -> bool {
+    pub(in crate::ext) fn drops_while_paused(&self, message: &Message) -> bool {
         self.is_paused_by_disk()
             && (message.msg_type() != MessageType::MsgHeartbeat || message.term <= self.leadership.term)
     }
 
     /// Rejects a requested transfer to a worse disk. The scheduler learns of it later than this store does.
-    pub(crate) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
         if self.disk_condition_of(target) <= self.disk_monitor().condition() {
             return Ok(());
         }

@@ -26,7 +26,7 @@ mod replicas;
 pub(crate) use gauge::Gauge;
 pub use local::{DiskState, LocalDisk};
 pub use monitor::DiskMonitor;
-pub(crate) use monitor::is_probe;
+pub(crate) use monitor::Probe;
 pub(crate) use replicas::Disks;
 pub use storage::disk_latency::DiskCondition;
 pub(crate) use storage::disk_latency::LatencyReport;

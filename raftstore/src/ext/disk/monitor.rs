@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU32, Ordering},
 };
 
-use crossbeam_channel::Sender;
+use crossbeam_channel::{Receiver, Sender, bounded};
 use slog::{Logger, error, info, warn};
 use storage::{Cf, Engine, disk_latency::Detector};
 
@@ -24,14 +24,15 @@ use crate::{
 
 /// No region has this id. A probe deletes one of its keys, which reaches the disk and changes no data.
 const PROBE_REGION: u64 = 0;
-/// The task that probes an apply worker. `ApplyWork` is released, and cannot get a variant for it.
-const APPLY_PROBE: ApplyWork = ApplyWork::Reload(PROBE_REGION);
 /// Ticks between two probes while some store is suspect, and otherwise. They are prime, so that probes do not keep
 /// missing a periodic stall.
 const PROBE_TICKS: u64 = 7;
 const IDLE_PROBE_TICKS: u64 = 97;
 /// Shorter waits for the KV engine are ignored: they include CPU time and ordinary write stalls.
 const MIN_KV_WAIT: u32 = 20;
+
+/// Makes an idle apply worker write. It has its own queue, because the type of the task queue is released.
+pub(crate) struct Probe;
 
 /// Watches the latency of a store's disk.
 #[derive(Debug, Default)]
@@ -46,8 +47,8 @@ pub struct DiskMonitor {
 struct State {
     ticks: u64,
     log_wait: u32,
-    /// The gauge and the last sample of each apply worker.
-    apply: Vec<(Arc<Gauge>, u32)>,
+    /// The gauge, the probe queue and the last sample of each apply worker.
+    apply: Vec<(Arc<Gauge>, Sender<Probe>, u32)>,
     readers: Vec<ReaderGauge>,
     may_probe: bool,
     detector: Detector,
@@ -55,7 +56,7 @@ struct State {
 
 impl State {
     fn wait(&self) -> u32 {
-        let kv = self.apply.iter().map(|(_, wait)| *wait).chain(self.readers.iter().map(|reader| reader.wait));
+        let kv = self.apply.iter().map(|(.., wait)| *wait).chain(self.readers.iter().map(|reader| reader.wait));
         kv.filter(|wait| *wait >= MIN_KV_WAIT).fold(self.log_wait, u32::max)
     }
 }
@@ -85,11 +86,11 @@ impl DiskMonitor {
         self.lock().readers.push(ReaderGauge::new(Box::new(progress)));
     }
 
-    /// The gauge for a new apply worker. Workers are created in the order of their queues.
-    pub(crate) fn add_apply_gauge(&self) -> Arc<Gauge> {
-        let gauge = Arc::<Gauge>::default();
-        self.lock().apply.push((gauge.clone(), 0));
-        gauge
+    /// The gauge and the probe queue for a new apply worker. Workers are created in the order of their task queues.
+    pub(crate) fn add_apply_worker(&self) -> (Arc<Gauge>, Receiver<Probe>) {
+        let (gauge, (sender, probes)) = (Arc::<Gauge>::default(), bounded(1));
+        self.lock().apply.push((gauge.clone(), sender, 0));
+        (gauge, probes)
     }
 
     /// Samples the stages, and probes the idle ones if that is due. Returns whether there is a new successor.
@@ -107,10 +108,12 @@ impl DiskMonitor {
                 let _ = queue.send(PersistTask { stale: 0..1, clear: false, ..PersistTask::clear(PROBE_REGION, 0) });
             }
         }
-        for ((gauge, wait), queue) in state.apply.iter_mut().zip(queues.apply) {
-            *wait = gauge.sample(*wait, !queue.is_empty());
+        for ((gauge, probes, wait), queue) in state.apply.iter_mut().zip(queues.apply) {
+            *wait = gauge.sample(*wait, !queue.is_empty() || !probes.is_empty());
             if is_due && may_probe && *wait == 0 {
-                let _ = queue.send(APPLY_PROBE);
+                let _ = probes.try_send(Probe);
+                #[cfg(not(without_compat))]
+                crate::compat::wake_released_driver(queue, gauge.watches_probes.load(Ordering::Relaxed));
             }
         }
 
@@ -193,7 +196,7 @@ impl<E: Engine> Router<E> {
 }
 
 impl<E: Engine, T: Transport> RaftPoller<E, T> {
-    pub(crate) fn tick_disk_monitor(&self) {
+    pub(in crate::ext) fn tick_disk_monitor(&self) {
         let log = match &self.persist {
             PersistRoute::Stage(queue) => Some(queue),
             PersistRoute::Inline(_) => None,
@@ -208,13 +211,17 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
     }
 }
 
-/// Whether a task is the [`APPLY_PROBE`].
-pub(crate) fn is_probe(work: &ApplyWork) -> bool {
-    matches!(work, ApplyWork::Reload(PROBE_REGION))
-}
-
 impl<E: Engine> ApplyWorker<E> {
-    pub(crate) fn probe_disk(&mut self) {
+    /// Declares that the driver runs a round whenever [`has_work`](Self::has_work). Any other driver is woken for a
+    /// disk probe by a task without effect.
+    pub fn watch_probes(&self) {
+        self.gauge.watches_probes.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds the write of a queued probe to the batch. Returns whether there was one.
+    pub(in crate::ext) fn probe_disk(&mut self) -> bool {
+        let Ok(Probe) = self.probes.try_recv() else { return false };
         self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
+        true
     }
 }

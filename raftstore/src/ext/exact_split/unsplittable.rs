@@ -60,17 +60,17 @@ impl Unsplittable {
 }
 
 impl<E: Engine> Peer<E> {
-    pub(crate) fn exact_splits(&self) -> bool {
+    pub(in crate::ext) fn exact_splits(&self) -> bool {
         self.context.meta.features().exact_splits()
     }
 
     /// Whether the region could not be split, and exact splits have been allowed since.
-    pub(crate) fn awaits_exact_split(&self) -> bool {
+    pub(in crate::ext) fn awaits_exact_split(&self) -> bool {
         self.ext.unsplittable.as_ref().is_some_and(|last| last.may_split_now(self.exact_splits()))
     }
 
     /// Records a scan that found no split key.
-    pub(crate) fn note_no_split_key(&mut self, found: &Checked) {
+    pub(in crate::ext) fn note_no_split_key(&mut self, found: &Checked) {
         let was_exact = self.ext.scan_began_exact && self.exact_splits();
         let is_oversized = is_oversized(found, &self.context.config.split);
         self.ext.unsplittable = is_oversized.then(|| Unsplittable::new(found, was_exact));
@@ -78,7 +78,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// See [`Peer::on_event`].
-    pub(crate) fn update_unsplittable(&mut self, event: &RegionEvent) {
+    pub(in crate::ext) fn update_unsplittable(&mut self, event: &RegionEvent) {
         match &event.kind {
             EventKind::Changed(change) if change.successors().is_some() => self.ext.unsplittable = None,
             EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) | EventKind::Removed => {
@@ -95,7 +95,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The response to a request to split in the middle, if the scan found no split key.
-    pub(crate) fn no_split_key(&self, found: &Checked) -> Refusal {
+    pub(in crate::ext) fn no_split_key(&self, found: &Checked) -> Refusal {
         let cause = "the region has no possible split key";
         let is_exact_possible = found.keys > 1 && proto::keyspace::of_region(&self.region).is_none();
         self.admin_refused(match is_exact_possible && !self.exact_splits() {
@@ -113,7 +113,7 @@ impl<E: Engine> Router<E> {
 }
 
 impl StoreMeta {
-    pub(crate) fn set_unsplittable(&mut self, region_id: u64, is_unsplittable: bool) {
+    pub(in crate::ext) fn set_unsplittable(&mut self, region_id: u64, is_unsplittable: bool) {
         match is_unsplittable {
             true => self.ext.unsplittable.insert(region_id),
             false => self.ext.unsplittable.remove(&region_id),

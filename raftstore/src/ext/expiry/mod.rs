@@ -19,24 +19,47 @@ use std::{
 use bytes::Bytes;
 use storage::{Cf, Modify, raw};
 
+use crate::{
+    command::{Write, WriteCommand},
+    message::QueuedWrite,
+};
+
 #[cfg(not(core_only))]
 pub use expirer::{Expirer, Progress, Sweep};
 
 /// The write that deletes those of the raw `keys` that no entry after `snapshot_index` writes. It fails with
 /// `ServerIsBusy` if the leader cannot check these entries.
 ///
-/// The index travels as a leading put in [`Cf::Raft`], which no client can write. The peer never proposes that put.
+/// The storage traits take only changes, so the index is encoded as a leading put in [`Cf::Raft`], which no client can
+/// write. The router decodes it before it queues the write.
 pub fn deletion(snapshot_index: u64, keys: Vec<Bytes>) -> Vec<Modify> {
     let value = Bytes::copy_from_slice(&snapshot_index.to_be_bytes());
     let condition = keys.first().map(|key| Modify::Put { cf: Cf::Raft, key: key.clone(), value });
     condition.into_iter().chain(keys.into_iter().map(|key| Modify::Delete { cf: Cf::Raw, key })).collect()
 }
 
-/// The snapshot index of a write, if it is a [`deletion`].
-pub(crate) fn snapshot_index(changes: &[Modify]) -> Option<u64> {
-    match changes.first()? {
-        Modify::Put { cf: Cf::Raft, value, .. } => Some(u64::from_be_bytes(value[..].try_into().ok()?)),
-        _ => None,
+/// Restricts a write to the keys that no entry after `snapshot_index` puts.
+#[derive(Clone, Copy)]
+pub(crate) struct Condition {
+    pub(crate) snapshot_index: u64,
+}
+
+impl Condition {
+    /// The condition of a write, if it is a [`deletion`].
+    pub(super) fn of(write: &Write) -> Option<Self> {
+        let Write::Changes(changes) = write else { return None };
+        let Modify::Put { cf: Cf::Raft, value, .. } = changes.first()? else { return None };
+        Some(Self { snapshot_index: u64::from_be_bytes(value[..].try_into().ok()?) })
+    }
+}
+
+impl From<WriteCommand> for QueuedWrite {
+    fn from(mut command: WriteCommand) -> Self {
+        let (bytes, condition) = (command.write.size_bytes(), Condition::of(&command.write));
+        if let (Write::Changes(changes), Some(_)) = (&mut command.write, condition) {
+            changes.retain(|change| change.cf() == Cf::Raw);
+        }
+        Self { command, bytes, condition }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use storage::{Cf, Engine, Modify};
 
-use super::snapshot_index;
+use super::Condition;
 use crate::{
     command::{Write, WriteCallback},
     entry::{self, Body},
@@ -19,12 +19,17 @@ const MAX_CHECKED_BYTES: u64 = 16 << 20;
 impl<E: Engine> Peer<E> {
     /// Proposes the deletes of an [`expiry::deletion`](crate::ext::expiry::deletion) whose keys are unchanged. All
     /// earlier writes must be in the log.
-    pub(crate) fn propose_expiry(&mut self, mut changes: Vec<Modify>, callback: WriteCallback) {
-        let Some(written) = snapshot_index(&changes).and_then(|index| self.raw_keys_put_after(index)) else {
+    pub(in crate::ext) fn propose_expiry(
+        &mut self,
+        mut changes: Vec<Modify>,
+        condition: Condition,
+        callback: WriteCallback,
+    ) {
+        let Some(written) = self.raw_keys_put_after(condition.snapshot_index) else {
             let reason = format!("region {} has changed too much since the scan for expired keys", self.region.id);
             return callback(Err(Refusal::ServerIsBusy { reason }));
         };
-        changes.retain(|change| change.cf() == Cf::Raw && !written.contains(change.key()));
+        changes.retain(|change| !written.contains(change.key()));
         match changes.is_empty() {
             true => callback(Ok(None)),
             false => self.propose(Write::Changes(changes), vec![callback]),

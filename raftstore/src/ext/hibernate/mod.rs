@@ -28,6 +28,7 @@ use slog::debug;
 use storage::Engine;
 
 use crate::{
+    ext::state::Extensions,
     membership::is_joint,
     message::PeerMessage,
     peer::{Effects, Peer, admin::log_gc::ENTRIES_KEPT},
@@ -66,7 +67,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Wakes the peer, unless the message is idle traffic.
-    pub(crate) fn wake_on_message(&mut self, message: &PeerMessage<E::Snapshot>) {
+    pub(in crate::ext) fn wake_on_message(&mut self, message: &PeerMessage<E::Snapshot>) {
         let wakes = match message {
             PeerMessage::Raft(message) => !self.is_idle_traffic(message),
             PeerMessage::Neighbour { .. } if !self.faster_voters().is_empty() => true,
@@ -112,7 +113,7 @@ impl<E: Engine> Peer<E> {
         leader.filter(|leader| leader.id != self.peer.id).map(|leader| leader.store_id)
     }
 
-    pub(crate) fn wake(&mut self) {
+    pub(in crate::ext) fn wake(&mut self) {
         let Hibernation { asleep, idle, last_index, .. } = self.ext.hibernation;
         self.ext.hibernation =
             Hibernation { idle: idle.min(self.idle_after_a_read()), last_index, ..Hibernation::default() };
@@ -130,7 +131,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Counts an idle tick. After enough of them a leader asks its followers to hibernate, once per election timeout.
-    pub(crate) fn maybe_hibernate(&mut self, missed: u64, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn maybe_hibernate(&mut self, missed: u64, effects: &mut Effects<E>) {
         let (after, pause) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
         let last_index = self.node.raft.last_index();
         if std::mem::replace(&mut self.ext.hibernation.last_index, last_index) != last_index {
@@ -187,6 +188,34 @@ impl<E: Engine> Peer<E> {
 
     /// Whether the whole log is applied and durable, and no work is pending.
     fn is_idle(&self) -> bool {
+        // No `..`: a new field forces a decision on whether it is pending work.
+        let Extensions {
+            // Checked below or in `is_idle_leader`, most through their extensions' methods.
+            deferred_reads,
+            drain: _,
+            is_corrupted: _,
+            acknowledged: _,
+            merges: _,
+            redirects: _,
+            unsplittable: _,
+            #[cfg(not(core_only))]
+                followers: _,
+            // These do not keep a peer awake.
+            lease: _,
+            short_grants: _,
+            are_locks_logged: _,
+            hibernation: _,
+            scan_began_exact: _,
+            next_escape: _,
+            silent_ticks: _,
+            losses: _,
+            #[cfg(not(core_only))]
+                memory: _,
+            #[cfg(not(core_only))]
+                write_stages: _,
+            #[cfg(not(core_only))]
+                last_split: _,
+        } = &self.ext;
         let raft = &self.node.raft;
         let last = raft.last_index();
         self.is_initialized()
@@ -199,7 +228,7 @@ impl<E: Engine> Peer<E> {
             && self.proposals.waiting_clients() == 0
             && self.proposals.changes.is_empty()
             && self.reads.is_idle()
-            && self.ext.deferred_reads.is_empty()
+            && deferred_reads.is_empty()
             && !self.log_gc.is_deleting()
             && !self.must_drain()
             && !self.has_lost_entries()
@@ -229,7 +258,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles the messages of hibernation, and ignores others.
-    pub(crate) fn on_hibernation_message(
+    pub(in crate::ext) fn on_hibernation_message(
         &mut self,
         from: metapb::Peer,
         kind: ExtraMessageType,
@@ -270,7 +299,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles the turn of a hibernating peer.
-    pub(crate) fn tick_hibernated(&mut self, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn tick_hibernated(&mut self, effects: &mut Effects<E>) {
         if self.is_leader() && self.awaits_exact_split() {
             self.wake();
         }
@@ -290,7 +319,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the leader will compact its log even without further writes.
-    pub(crate) fn has_log_to_compact(&self) -> bool {
+    pub(in crate::ext) fn has_log_to_compact(&self) -> bool {
         let (first, last) = (self.node.store().truncated().index + 1, self.node.raft.last_index());
         let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
         let free = members.min().unwrap_or_default().min(self.applied_index());
@@ -298,7 +327,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether a split or a size check is pending or due.
-    pub(crate) fn has_split_work(&self) -> bool {
+    pub(in crate::ext) fn has_split_work(&self) -> bool {
         let size = &self.splits.size;
         if size.has_removals() && self.ext.unsplittable.is_none() {
             return true;

@@ -49,7 +49,7 @@ impl<E: Engine> Router<E> {
     }
 
     /// Adds the hibernating peers whose turn it is in this tick.
-    pub(crate) fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
+    pub(in crate::ext) fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
         let (peers, mut round) = (self.peers(), self.ext().round.lock());
         let round = round.as_mut().expect("invariant: the lock is not poisoned");
         let count = round.next(peers.len() as u64) as usize;

@@ -34,8 +34,8 @@ pub(crate) use message::{
     before_message, before_send, before_step, intercept_raft_message, on_message, on_raft_message,
 };
 pub(crate) use request::{
-    after_batch, after_writes, before_batch, check_access, check_request, check_write, on_read_confirmed, owns_write,
-    propose_write,
+    after_batch, after_writes, before_batch, check_access, check_request, check_write, mail_of, on_read_confirmed,
+    on_write, propose_write,
 };
 pub(crate) use snapshot::{
     before_restore, before_snapshot, keep_ranges, may_generate_snapshot, may_restore, on_snapshot_generated,
@@ -48,15 +48,16 @@ pub(crate) use split::{
 #[cfg(not(core_only))]
 pub(crate) use store::on_watchdog_tick;
 pub(crate) use store::{
-    after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_peer_loaded, on_router_tick,
-    on_store_message, on_store_tick, on_tombstone_loaded,
+    after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_lookup, on_peer_loaded,
+    on_router_tick, on_store_message, on_store_tick, on_tombstone_loaded,
 };
 pub(crate) use tick::{
     TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
     intercept_tick, may_tick_raft, on_tick,
 };
 pub(crate) use worker::{
-    after_apply_write, before_apply_write, intercept_destroy, on_apply_error, on_apply_work, on_persist, on_scan_error,
+    after_apply_write, before_apply_round, before_apply_write, intercept_destroy, on_apply_error, on_apply_work,
+    on_persist, on_scan_error,
 };
 #[cfg(not(core_only))]
 pub(crate) use {

@@ -5,11 +5,12 @@ use proto::metapb::Region;
 use storage::{Engine, Modify, space};
 
 use crate::{
-    batch::Router,
+    batch::{Mail, Router},
     command::{RequestHeader, WriteCallback, WriteCommand},
     error::Result,
-    ext::{expiry, flashback},
-    peer::Peer,
+    ext::{expiry::Condition, flashback},
+    message::{PeerMessage, QueuedWrite},
+    peer::{Effects, Peer},
     refusal::Refusal,
 };
 
@@ -45,14 +46,32 @@ pub(crate) fn on_read_confirmed<E: Engine>(peer: &mut Peer<E>, started: u64) {
     peer.extend_lease(started);
 }
 
-/// Whether a write goes to [`propose_write`] instead of into a batch.
-pub(crate) fn owns_write(changes: &[Modify]) -> bool {
-    expiry::snapshot_index(changes).is_some()
+/// The form in which a write enters the mailbox.
+pub(crate) fn mail_of<S>(command: WriteCommand) -> Mail<PeerMessage<S>> {
+    match Condition::of(&command.write) {
+        Some(_) => Mail::ConditionalWrite(Box::new(command.into())),
+        None => Mail::Message(PeerMessage::Write(command)),
+    }
+}
+
+/// An extension's write has arrived. It counts as a client's.
+pub(crate) fn on_write<E: Engine>(peer: &mut Peer<E>, write: QueuedWrite, effects: &mut Effects<E>) {
+    peer.wake();
+    if !peer.is_serving() {
+        return (write.command.callback)(Err(Refusal::RegionNotFound { region_id: peer.region.id }));
+    }
+    peer.note_client_request(effects);
+    peer.on_write(write);
 }
 
 /// Proposes an extension's write. All earlier writes are in the log.
-pub(crate) fn propose_write<E: Engine>(peer: &mut Peer<E>, changes: Vec<Modify>, callback: WriteCallback) {
-    peer.propose_expiry(changes, callback);
+pub(crate) fn propose_write<E: Engine>(
+    peer: &mut Peer<E>,
+    changes: Vec<Modify>,
+    condition: Condition,
+    callback: WriteCallback,
+) {
+    peer.propose_expiry(changes, condition, callback);
 }
 
 /// A batch is about to be proposed. Returns the keys whose in-memory state it replaces.

@@ -23,7 +23,7 @@ use crate::{
         },
         safe_points,
     },
-    message::StoreMessage,
+    message::{Lookup, StoreMessage},
     meta::StoreMeta,
     peer::{Peer, PeerContext},
     poller::RaftPoller,
@@ -124,7 +124,7 @@ pub(crate) fn on_store_message<E: Engine>(
     context: &Arc<PeerContext<E>>,
 ) -> Result<ControlFlow<Option<RaftMessage>, Box<RaftMessage>>> {
     #[cfg(not(core_only))]
-    if store.on_salvage_message(&message, router, context)? {
+    if crate::ext::recovery::salvage::on_message(&message, context) {
         return Ok(ControlFlow::Break(None));
     }
     match message {
@@ -137,12 +137,30 @@ pub(crate) fn on_store_message<E: Engine>(
             let Some(region_id) = replica_query::asked_for(&message) else { return Ok(ControlFlow::Continue(message)) };
             return replica_query::respond(region_id, &message, context).map(ControlFlow::Break);
         }
-        StoreMessage::RegionKnown(region) if region.region_epoch.is_none() => {
-            store.ask_for_heirs(region.id, router, &context.engines.kv)?
-        }
-        StoreMessage::RegionKnown(region) => unavailable::on_region_known(&region, router, context)?,
+        StoreMessage::RegionKnown(region) => on_lookup(store, Lookup::of(*region), router, context)?,
     }
     Ok(ControlFlow::Break(None))
+}
+
+/// The scheduler has responded to the store.
+pub(crate) fn on_lookup<E: Engine>(
+    store: &StoreMachine,
+    lookup: Lookup,
+    router: &Router<E>,
+    context: &Arc<PeerContext<E>>,
+) -> Result<()> {
+    let region_id = match &lookup {
+        Lookup::Known(region) | Lookup::MergedAway(region) => region.id,
+        Lookup::Unknown(region_id) => *region_id,
+    };
+    #[cfg(not(core_only))]
+    if store.take_turn(region_id, router, context)? {
+        return Ok(());
+    }
+    match lookup {
+        Lookup::Unknown(_) => store.ask_for_heirs(region_id, router, &context.engines.kv),
+        _ => unavailable::destroy_if_removed(region_id, &lookup, router, context),
+    }
 }
 
 /// A message may create a peer. Breaks with the response if it must not. May replace `record` by a tombstone.

@@ -12,7 +12,6 @@ use crate::{
     error::{Error, Result},
     event::Interest,
     ext::{
-        disk,
         recovery::{new_log::copy_uninitialized_vote, quarantine},
         safe_points,
     },
@@ -25,10 +24,14 @@ pub(crate) fn on_persist(kv: &mut WriteBatch, region_id: u64, state: Option<Raft
     copy_uninitialized_vote(kv, region_id, state);
 }
 
+/// The apply worker begins a round. Returns how many tasks the extensions have executed from their own queues.
+pub(crate) fn before_apply_round<E: Engine>(worker: &mut ApplyWorker<E>) -> usize {
+    usize::from(worker.probe_disk())
+}
+
 /// Executes an extension's task, and returns any other.
 pub(crate) fn on_apply_work<E: Engine>(worker: &mut ApplyWorker<E>, work: ApplyWork) -> Result<Option<ApplyWork>> {
     match &work {
-        _ if disk::is_probe(&work) => worker.probe_disk(),
         ApplyWork::Follow { region_id, interest } => worker.follow(*region_id, *interest)?,
         ApplyWork::SetAside { ranges, .. } => {
             worker.flush()?;

@@ -39,7 +39,7 @@ pub(crate) fn carries_grant(kind: MessageType) -> bool {
 
 impl<E: Engine> Peer<E> {
     /// Records the grant of a response. Must run before Raft counts the response.
-    pub(crate) fn record_grant(&mut self, message: &RaftMessage) {
+    pub(in crate::ext) fn record_grant(&mut self, message: &RaftMessage) {
         if !message.message.as_ref().is_some_and(|inner| carries_grant(inner.msg_type())) {
             return;
         }
@@ -50,13 +50,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// When a lease ends that a quorum confirmed for a request sent at `start`. `None` if there is no lease.
-    pub(crate) fn lease_end(&self, start: u64) -> Option<u64> {
+    pub(in crate::ext) fn lease_end(&self, start: u64) -> Option<u64> {
         let length = self.ext.short_grants.shortest_since(start).unwrap_or(self.context.leases.length());
         (length > 0).then_some(start + length)
     }
 
     /// Whether Raft's clock is paused because a lease granted before the restart may still be valid.
-    pub(crate) fn waits_out_old_grants(&self) -> bool {
+    pub(in crate::ext) fn waits_out_old_grants(&self) -> bool {
         self.ticks.now() <= self.context.leases.restart_delay_ticks()
             && self.node.raft.config().may_have_followed
             && !self.is_leader()

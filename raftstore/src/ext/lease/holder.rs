@@ -86,28 +86,28 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Writes were proposed, the first of them after this time. One at a time is followed.
-    pub(crate) fn track_write(&mut self, started: u64) {
+    pub(in crate::ext) fn track_write(&mut self, started: u64) {
         if self.ext.lease.write.is_none() {
             self.ext.lease.write = Some((self.node.raft.last_index(), started));
         }
     }
 
     /// Everything up to this index is applied.
-    pub(crate) fn extend_lease_by_writes(&mut self, applied: u64) {
+    pub(in crate::ext) fn extend_lease_by_writes(&mut self, applied: u64) {
         if let Some((_, started)) = self.ext.lease.write.take_if(|(index, _)| *index <= applied) {
             self.extend_lease(started);
         }
     }
 
     /// Called before anything of a round leaves the peer.
-    pub(crate) fn end_lease_before_a_change(&mut self) {
+    pub(in crate::ext) fn end_lease_before_a_change(&mut self) {
         if !self.proposals.changes.is_empty() {
             self.ext.lease.end(&self.context.leases);
         }
     }
 
     /// Requests a ReadIndex round if a lease in use is about to expire. Called at every tick.
-    pub(crate) fn renew_lease(&mut self) {
+    pub(in crate::ext) fn renew_lease(&mut self) {
         let Some(lease) = &self.ext.lease.lease else { return };
         if self.context.leases.runs_out(lease) && lease.take_use() {
             self.reads.force_round();

@@ -28,7 +28,7 @@ use storage::Engine;
 pub(crate) use self::quota::Charge;
 use self::quota::Quota;
 use crate::{
-    batch::{Full, Mailbox, Router},
+    batch::{Full, Mail, Mailbox, Router},
     message::{ApplyWork, PeerMessage, PersistTask, StoreMessage},
     peer::Peer,
     refusal::Refusal,
@@ -136,6 +136,16 @@ impl<S> Payload for PeerMessage<S> {
     }
 }
 
+impl<M: Payload> Payload for Mail<M> {
+    fn payload_bytes(&self) -> u64 {
+        match self {
+            Self::Message(message) => message.payload_bytes(),
+            Self::ConditionalWrite(write) => write.bytes as u64,
+            Self::Applied(_) | Self::Lookup(_) => 0,
+        }
+    }
+}
+
 impl Payload for StoreMessage {
     fn payload_bytes(&self) -> u64 {
         if let Self::Raft(message) = self { message.payload_bytes() } else { 0 }
@@ -158,7 +168,10 @@ impl<E: Engine> Router<E> {
     }
 
     /// Queues a message, unless its mailbox or the quota of all mailboxes is full.
-    pub(crate) fn try_push<F, M: Payload>(&self, mailbox: &Mailbox<F, M>, message: M) -> Result<(), Full<M>> {
+    pub(crate) fn try_push<F, M, T>(&self, mailbox: &Mailbox<F, M>, message: T) -> Result<(), Full<T>>
+    where
+        T: Payload + Into<Mail<M>>,
+    {
         let mut charge = Charge::default();
         match charge.try_add(&self.meta().ext.memory.mailboxes, message.payload_bytes()) {
             true => mailbox.try_push_charged(message, charge),

@@ -84,7 +84,7 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Whether a region is the frozen source of a merge.
-    pub(crate) fn is_frozen(&self, region_id: u64) -> Result<bool> {
+    pub(in crate::ext) fn is_frozen(&self, region_id: u64) -> Result<bool> {
         Ok(match self.regions.get(&region_id) {
             Some(region) => region.ext.prepared_at.is_some(),
             None => region_state(&self.kv, region_id)?.is_some_and(|record| record.merge_state.is_some()),
@@ -92,7 +92,7 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Destroys a region's peer if it is the source of a merge. Returns false for any other.
-    pub(crate) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
+    pub(in crate::ext) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
         let Some(record) = region_state(&self.kv, region_id)? else { return Ok(false) };
         match record.state() {
             PeerState::Tombstone if merge::is_absorbed(&record) => {

@@ -79,17 +79,17 @@ impl<E: Engine> Peer<E> {
         self.ext.merges.frozen.is_some()
     }
 
-    pub(crate) fn prepared_at(&self) -> Option<u64> {
+    pub(in crate::ext) fn prepared_at(&self) -> Option<u64> {
         self.ext.merges.frozen.as_ref().map(|frozen| frozen.prepared_at)
     }
 
     /// The command that the poller has to pass to another region.
-    pub(crate) fn take_command_for_target(&mut self) -> Option<Box<AdminCommand>> {
+    pub(in crate::ext) fn take_command_for_target(&mut self) -> Option<Box<AdminCommand>> {
         self.ext.merges.for_target.take()
     }
 
     /// Checks that a merge into `target` is likely to succeed, and that no replica will need a snapshot during it.
-    pub(crate) fn check_merge(&self, target: &Region) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_merge(&self, target: &Region) -> Result<(), Refusal> {
         let busy = |reason: &str| {
             Err(Refusal::ServerIsBusy { reason: format!("region {} cannot merge yet: {reason}", self.region.id) })
         };
@@ -126,7 +126,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles an event; see [`Peer::on_event`].
-    pub(crate) fn update_merge(&mut self, event: &RegionEvent) -> Result<()> {
+    pub(in crate::ext) fn update_merge(&mut self, event: &RegionEvent) -> Result<()> {
         let EventKind::Changed(change) = &event.kind else { return Ok(()) };
         if change.cause == ChangeCause::Extension(ExtensionCause::PrepareMerge) {
             let record = region_state(&self.context.engines.kv, self.region.id)?;
@@ -144,7 +144,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Stops serving. The region's record must be durably frozen.
-    pub(crate) fn freeze(&mut self, MergeState { target, commit: prepared_at, .. }: MergeState) {
+    pub(in crate::ext) fn freeze(&mut self, MergeState { target, commit: prepared_at, .. }: MergeState) {
         let target_id = target.as_ref().map(|target| target.id);
         info!(self.logger, "frozen for a merge"; "target" => target_id, "index" => prepared_at);
         self.context.meta.lock().set_merge_target(self.region.id, target_id);
@@ -153,7 +153,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles a message about a merge, and ignores others.
-    pub(crate) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) {
+    pub(in crate::ext) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) {
         let from = envelope.from_peer.filter(|from| self.region.peers.contains(from));
         let is_current_leader = self.is_leader() && envelope.region_epoch == self.region.region_epoch;
         match (message.r#type, from, &mut self.ext.merges.frozen) {
@@ -170,14 +170,14 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Repeats the current step as often as Raft's heartbeats, because messages may be lost.
-    pub(crate) fn tick_merge(&mut self) {
+    pub(in crate::ext) fn tick_merge(&mut self) {
         if let Some(frozen) = &mut self.ext.merges.frozen {
             frozen.is_due |= self.ticks.now().is_multiple_of(self.context.config.heartbeat_ticks as u64);
         }
     }
 
     /// Takes the next step, if one is due.
-    pub(crate) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
+    pub(in crate::ext) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
         let Some(frozen) = self.ext.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
         frozen.is_due = false;
         let (prepared_at, Some(target)) = (frozen.prepared_at, frozen.target.clone()) else { return Ok(()) };
@@ -254,7 +254,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the scheduler's response shows that the region was merged away, and this store will not need its data.
-    pub(crate) fn is_left_behind(&self, known: &KnownRegion) -> bool {
+    pub(in crate::ext) fn is_left_behind(&self, known: &KnownRegion) -> bool {
         if !self.is_initialized() || !merge::is_merged_away(&self.region, known) {
             return false;
         }
@@ -279,7 +279,7 @@ impl<E: Engine> Peer<E> {
 
     /// An uninitialised peer has no range from which the scheduler could tell that its region was merged away. The
     /// tombstones of the peers that once wrote to it can.
-    pub(crate) fn ask_senders_if_unknown(&self, known: &KnownRegion, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn ask_senders_if_unknown(&self, known: &KnownRegion, effects: &mut Effects<E>) {
         if self.is_initialized() || known.region.region_epoch.is_some() {
             return;
         }

@@ -24,13 +24,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the peer must postpone its destruction. It will be notified again.
-    pub(crate) fn must_stay_for_merge(&self) -> bool {
+    pub(in crate::ext) fn must_stay_for_merge(&self) -> bool {
         let is_behind = self.applied_index() < self.node.raft.committed() && self.snapshots.restoring.is_none();
         !self.ext.merges.absorbed.is_empty() || (is_behind && self.is_awaited())
     }
 
     /// Reserves the ranges of the frozen sources that a snapshot covers. Returns false if it has to be rejected.
-    pub(crate) fn reserve_over_sources(&mut self, snapshot: &Snapshot) -> bool {
+    pub(in crate::ext) fn reserve_over_sources(&mut self, snapshot: &Snapshot) -> bool {
         if !self.is_awaited() {
             return true;
         }
@@ -61,7 +61,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Adds the end of the absorbed sources to the batch that begins a restore.
-    pub(crate) fn absorb_sources(&mut self, batch: &mut WriteBatch) {
+    pub(in crate::ext) fn absorb_sources(&mut self, batch: &mut WriteBatch) {
         for record in std::mem::take(&mut self.ext.merges.absorbed) {
             let source = record.region.clone().unwrap_or_default();
             // The apply worker may have absorbed it meanwhile, and other regions may have split off with its keys.

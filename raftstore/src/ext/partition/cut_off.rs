@@ -18,7 +18,7 @@ const RETRY_TIMEOUTS: u64 = 4;
 
 impl<E: Engine> Peer<E> {
     /// Whether this peer leads on a store that is cut off although another voter's store is not.
-    pub(crate) fn is_cut_off_leader(&self) -> bool {
+    pub(in crate::ext) fn is_cut_off_leader(&self) -> bool {
         self.is_leader() && self.context.living.is_cut_off() && self.connected_voters().next().is_some()
     }
 
@@ -28,12 +28,12 @@ impl<E: Engine> Peer<E> {
         voters.filter(|peer| self.is_connected(peer.store_id) && !self.is_on_hung_disk(peer.id))
     }
 
-    pub(crate) fn is_connected(&self, store_id: u64) -> bool {
+    pub(in crate::ext) fn is_connected(&self, store_id: u64) -> bool {
         self.context.living.contact(store_id) == Contact::Connected
     }
 
     /// Transfers leadership if [`Peer::is_cut_off_leader`] says so. Called at every tick.
-    pub(crate) fn transfer_if_cut_off(&mut self) {
+    pub(in crate::ext) fn transfer_if_cut_off(&mut self) {
         if !self.is_cut_off_leader() {
             return;
         }
@@ -43,12 +43,15 @@ impl<E: Engine> Peer<E> {
     }
 
     #[cfg(core_only)]
-    pub(crate) fn is_on_lagging_store(&self, _peer_id: u64) -> bool {
+    pub(in crate::ext) fn is_on_lagging_store(&self, _peer_id: u64) -> bool {
         false
     }
 
     /// The best target for a transfer among those `candidates` that have responded recently.
-    pub(crate) fn most_responsive<'a>(&self, candidates: impl Iterator<Item = &'a metapb::Peer>) -> Option<u64> {
+    pub(in crate::ext) fn most_responsive<'a>(
+        &self,
+        candidates: impl Iterator<Item = &'a metapb::Peer>,
+    ) -> Option<u64> {
         let tracker = self.node.raft.tracker();
         let responsive = candidates.filter_map(|peer| {
             let progress = tracker.get(peer.id).filter(|progress| progress.recent_active)?;
@@ -62,7 +65,7 @@ impl<E: Engine> Peer<E> {
 
     /// Starts a transfer because of a fault, unless one is running, the last attempt is too recent or the target's disk
     /// hangs. Returns whether it did.
-    pub(crate) fn escape_to(&mut self, to: u64, reason: &'static str) -> bool {
+    pub(in crate::ext) fn escape_to(&mut self, to: u64, reason: &'static str) -> bool {
         if self.is_transferring() || self.ticks.now() < self.ext.next_escape || self.is_on_hung_disk(to) {
             return false;
         }
@@ -79,7 +82,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether a member's store has reported that it is cut off, or was until a moment ago.
-    pub(crate) fn is_on_cut_off_store(&self, peer_id: u64) -> bool {
+    pub(in crate::ext) fn is_on_cut_off_store(&self, peer_id: u64) -> bool {
         let member = self.region.peers.iter().find(|peer| peer.id == peer_id);
         let contact = member.map(|peer| self.context.living.contact(peer.store_id));
         matches!(contact, Some(Contact::CutOff | Contact::Recovering))
@@ -87,7 +90,7 @@ impl<E: Engine> Peer<E> {
 
     /// Rejects a requested transfer to a peer that would serve less than this one. The scheduler takes much longer to
     /// notice a partition.
-    pub(crate) fn check_reachable(&self, target: u64) -> Result<(), Refusal> {
+    pub(in crate::ext) fn check_reachable(&self, target: u64) -> Result<(), Refusal> {
         let problem = if self.is_on_cut_off_store(target) && self.is_connected(self.context.store_id) {
             "its store cannot reach the scheduler"
         } else if self.was_unreachable_for_clients(target) {

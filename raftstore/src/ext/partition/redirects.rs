@@ -49,7 +49,7 @@ pub(crate) struct Redirects {
 
 impl<E: Engine> Peer<E> {
     /// A client request for the leader has arrived.
-    pub(crate) fn note_client_request(&mut self, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn note_client_request(&mut self, effects: &mut Effects<E>) {
         self.ext.redirects.reports = None;
         if self.is_leader() || self.ext.is_corrupted || self.ticks.now() < self.ext.redirects.next_report {
             return;
@@ -63,7 +63,7 @@ impl<E: Engine> Peer<E> {
 
     /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at
     /// every tick.
-    pub(crate) fn expire_redirects(&mut self) {
+    pub(in crate::ext) fn expire_redirects(&mut self) {
         let Some(reports) = self.ext.redirects.reports else { return };
         if !self.is_leader() || self.ext.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {
             self.ext.redirects.reports = None;
@@ -71,12 +71,12 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether this leader may be unreachable. It must stay awake then, because a hibernating peer counts no ticks.
-    pub(crate) fn awaits_redirected_clients(&self) -> bool {
+    pub(in crate::ext) fn awaits_redirected_clients(&self) -> bool {
         self.ext.redirects.reports.is_some()
     }
 
     /// Handles the two messages of this module. They share a type, so the role tells them apart.
-    pub(crate) fn on_redirect_message(&mut self, from: metapb::Peer, term: u64, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn on_redirect_message(&mut self, from: metapb::Peer, term: u64, effects: &mut Effects<E>) {
         if !self.is_leader() && from.id == self.leadership.leader_id {
             self.on_unreachable_leader(from);
         } else if self.is_leader() && term == self.leadership.term {
@@ -86,7 +86,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A follower has redirected a client to this leader.
-    pub(crate) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
         let now = self.ticks.now();
         let reports = self.ext.redirects.reports.get_or_insert(Reports { count: 0, first_tick: now, last_tick: now });
         (reports.count, reports.last_tick) = (reports.count.saturating_add(1), now);
@@ -97,12 +97,12 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The leader transfers leadership to this peer because clients cannot reach it.
-    pub(crate) fn on_unreachable_leader(&mut self, leader: metapb::Peer) {
+    pub(in crate::ext) fn on_unreachable_leader(&mut self, leader: metapb::Peer) {
         self.ext.redirects.avoided = Some((leader.id, self.ticks.now() + AVOID_TICKS));
     }
 
     /// Whether this peer has recently taken over from `peer_id` because clients could not reach it.
-    pub(crate) fn was_unreachable_for_clients(&self, peer_id: u64) -> bool {
+    pub(in crate::ext) fn was_unreachable_for_clients(&self, peer_id: u64) -> bool {
         self.ext.redirects.avoided.is_some_and(|(avoided, until)| avoided == peer_id && self.ticks.now() < until)
     }
 }

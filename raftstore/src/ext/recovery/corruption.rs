@@ -25,7 +25,7 @@ pub(crate) const LOW_PRIORITY: i64 = -1;
 
 impl<E: Engine> Peer<E> {
     /// A reader has found corrupted data of the peer `peer_id`; 0 stands for the current one.
-    pub(crate) fn on_corruption(&mut self, peer_id: u64, reason: &str) {
+    pub(in crate::ext) fn on_corruption(&mut self, peer_id: u64, reason: &str) {
         if self.ext.is_corrupted || !self.is_initialized() || (peer_id != 0 && peer_id != self.peer.id) {
             return;
         }
@@ -39,7 +39,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A snapshot has replaced all data.
-    pub(crate) fn clear_corruption(&mut self) {
+    pub(in crate::ext) fn clear_corruption(&mut self) {
         if std::mem::take(&mut self.ext.is_corrupted) {
             info!(self.logger, "a snapshot replaced the corrupted data");
             self.node.set_priority(0);
@@ -47,7 +47,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Compares what the leader knows of this replica's log with the log.
-    pub(crate) fn check_lost_entries(&mut self, message: &mut Message) {
+    pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
         let last = self.node.raft.last_index();
         let is_of_leader = message.from == self.leadership.leader_id && message.term == self.leadership.term;
         if message.msg_type() != MessageType::MsgHeartbeat || message.commit <= last || !is_of_leader {
@@ -64,12 +64,12 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.
-    pub(crate) fn has_lost_entries(&self) -> bool {
+    pub(in crate::ext) fn has_lost_entries(&self) -> bool {
         self.ext.acknowledged > self.node.raft.last_index()
     }
 
     /// Whether a corrupted replica must ignore this election message.
-    pub(crate) fn abstains_from(&self, message: &Message) -> bool {
+    pub(in crate::ext) fn abstains_from(&self, message: &Message) -> bool {
         match message.msg_type() {
             MessageType::MsgTimeoutNow => self.ext.is_corrupted,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => self.has_lost_entries(),
@@ -78,7 +78,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Logs that a corrupted replica still leads.
-    pub(crate) fn log_corrupted_leader(&self) {
+    pub(in crate::ext) fn log_corrupted_leader(&self) {
         if self.ext.is_corrupted {
             error!(
                 self.logger,
@@ -111,7 +111,7 @@ impl StoreMeta {
 impl StoreMachine {
     /// Updates the list of corrupted replicas, and returns whether to report it now. A change is reported at once and
     /// then repeated, because the scheduler replaces no replica until it knows the region's new leader.
-    pub(crate) fn refresh_corrupted<E: Engine>(&mut self, router: &Router<E>) -> bool {
+    pub(in crate::ext) fn refresh_corrupted<E: Engine>(&mut self, router: &Router<E>) -> bool {
         let corrupted: Vec<u64> = router.meta().lock().damaged().iter().copied().collect();
         if corrupted != self.ext.corrupted {
             (self.ext.corrupted, self.ext.corrupted_since) = (corrupted, self.ticks);

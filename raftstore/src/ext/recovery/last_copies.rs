@@ -26,13 +26,13 @@ pub(super) fn is_majority_removed(own: &Region, known: &KnownRegion) -> bool {
 
 impl<E: Engine> Peer<E> {
     /// Whether the sender has a higher version of the region.
-    pub(crate) fn has_missed_a_split(&self, message: &RaftMessage) -> bool {
+    pub(in crate::ext) fn has_missed_a_split(&self, message: &RaftMessage) -> bool {
         let version = |epoch: Option<proto::metapb::RegionEpoch>| epoch.unwrap_or_default().version;
         self.is_initialized() && version(message.region_epoch) > version(self.region.region_epoch)
     }
 
     /// The peer is about to leave.
-    pub(crate) fn keep_last_copies(&self, known: &KnownRegion, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn keep_last_copies(&self, known: &KnownRegion, effects: &mut Effects<E>) {
         if !self.is_serving() || !self.is_initialized() || self.snapshots.restoring.is_some() {
             return;
         }

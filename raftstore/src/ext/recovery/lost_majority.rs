@@ -79,7 +79,7 @@ fn version(region: &Region) -> u64 {
 
 impl<E: Engine> Peer<E> {
     /// Queries all stores if the region has no leader and some of its stores were removed.
-    pub(crate) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
+    pub(in crate::ext) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
         if !self.is_leader_missing() {
             return;
         }
@@ -131,7 +131,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A store has said which state of the region it has, if any.
-    pub(crate) fn on_replica_response(&mut self, store_id: u64, response: &ExtraMessage) {
+    pub(in crate::ext) fn on_replica_response(&mut self, store_id: u64, response: &ExtraMessage) {
         let yields = response.wait_data && response.region_epoch.is_none();
         self.ext.losses.is_prompted |= yields;
         if response.question != self.nonce(store_id, self.ext.losses.queried_at) {
@@ -185,13 +185,13 @@ impl<E: Engine> Peer<E> {
 
     /// Updates the lost members for a conf change. It may add a peer on a lost store, or remove one that had no
     /// replica.
-    pub(crate) fn count_lost_in(&mut self, region: &Region) {
+    pub(in crate::ext) fn count_lost_in(&mut self, region: &Region) {
         self.ext.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
         self.node.update_lost_members(&self.ext.losses.members(region));
     }
 
     /// Gives the new regions of a split their parent's lost members, so that they need no query of their own.
-    pub(crate) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
+    pub(in crate::ext) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
         if !self.node.raft.tracker().needs_all() {
             return;
         }
@@ -209,7 +209,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Counts the members without a replica again, because the new leader will send them snapshots.
-    pub(crate) fn count_gone_again(&mut self) {
+    pub(in crate::ext) fn count_gone_again(&mut self) {
         self.ext.losses.gone.clear();
         self.node.update_lost_members(&self.ext.losses.members(&self.region));
     }
@@ -217,7 +217,7 @@ impl<E: Engine> Peer<E> {
     /// After a majority loss, the leader removes a member that has no replica. Called like [`Peer::leave_joint`].
     ///
     /// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
-    pub(crate) fn remove_gone(&mut self) {
+    pub(in crate::ext) fn remove_gone(&mut self) {
         if !self.is_leader() || !self.node.has_lost_majority() || !self.proposals.changes.is_empty() {
             return;
         }

@@ -15,6 +15,7 @@
 pub mod clearance;
 pub(super) mod corruption;
 mod last_copies;
+pub(crate) mod lookup;
 pub(super) mod lost_majority;
 pub(super) mod new_log;
 mod pending_removal;

@@ -41,7 +41,7 @@ use crate::{
     env::{Engines, KnownRegion},
     error::Result,
     keys,
-    message::StoreMessage,
+    message::{Lookup, StoreMessage},
     meta::{StoreMeta, overlap},
     peer::{Peer, PeerContext},
     records::{applied_index, put_region, read, region_state},
@@ -264,9 +264,14 @@ impl Candidate {
     }
 }
 
+/// Handles a response to a candidate. Returns false for any other message.
+pub(in crate::ext) fn on_message<E: Engine>(message: &StoreMessage, context: &Arc<PeerContext<E>>) -> bool {
+    matches!(message, StoreMessage::Raft(message) if record_response(message, context).is_some())
+}
+
 impl StoreMachine {
     /// Asks the scheduler about the candidates, and sends their queries.
-    pub(crate) fn tick_salvage<E: Engine>(
+    pub(in crate::ext) fn tick_salvage<E: Engine>(
         &self,
         router: &Router<E>,
         is_heartbeat_due: bool,
@@ -279,29 +284,21 @@ impl StoreMachine {
         for region in due {
             let router = router.clone();
             let callback = Box::new(move |known: KnownRegion| {
-                let region = Box::new(known.region.clone());
+                let region = known.region.clone();
                 router.meta().lock().ext.salvage.candidates.entry(region.id).and_modify(|it| it.known = known);
-                router.store_answer(StoreMessage::RegionKnown(region));
+                router.deliver_lookup(Lookup::of(region));
             });
             self.scheduler.ask_region(&region, callback);
         }
     }
 
-    /// Handles a response to a candidate. Returns false for any other message.
-    pub(crate) fn on_salvage_message<E: Engine>(
+    /// Acts on the scheduler's record, and on the responses since the last turn. Returns false without a candidate.
+    pub(in crate::ext) fn take_turn<E: Engine>(
         &self,
-        message: &StoreMessage,
+        region_id: u64,
         router: &Router<E>,
         context: &Arc<PeerContext<E>>,
     ) -> Result<bool> {
-        match message {
-            StoreMessage::RegionKnown(region) => self.take_turn(region.id, router, context),
-            StoreMessage::Raft(message) => Ok(record_response(message, context).is_some()),
-        }
-    }
-
-    /// Acts on the scheduler's record, and on the responses since the last turn.
-    fn take_turn<E: Engine>(&self, region_id: u64, router: &Router<E>, context: &Arc<PeerContext<E>>) -> Result<bool> {
         let mut meta = context.meta.lock();
         let Salvage { is_loss_accepted, candidates, outbox, .. } = &mut meta.ext.salvage;
         let Some(candidate) = candidates.get_mut(&region_id) else { return Ok(false) };

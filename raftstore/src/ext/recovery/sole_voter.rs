@@ -10,7 +10,7 @@ use crate::peer::Peer;
 
 impl<E: Engine> Peer<E> {
     /// Whether this sole voter must delay its election until the scheduler admits its store.
-    pub(crate) fn awaits_admission(&self) -> bool {
+    pub(in crate::ext) fn awaits_admission(&self) -> bool {
         !self.is_leader() && self.has_the_only_vote() && !self.context.scheduler.has_admitted()
     }
 

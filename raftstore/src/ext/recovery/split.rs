@@ -33,7 +33,7 @@ impl<E: Engine> ApplyWorker<E> {
     /// # Errors
     /// [`Error::Damaged`] if it has one, because their messages could not be distinguished. One replica cannot reject a
     /// committed split alone, so it stops before the entry until it is replaced.
-    pub(crate) fn check_new_ids(&self, region: &Region, request: &BatchSplitRequest) -> Result<()> {
+    pub(in crate::ext) fn check_new_ids(&self, region: &Region, request: &BatchSplitRequest) -> Result<()> {
         for new in &request.requests {
             let known = region_state(&self.kv, new.new_region_id)?.and_then(|known| known.region);
             if let Some(other) = known.filter(|known| !comes_from(region, known)) {

@@ -26,7 +26,7 @@ use crate::{
     error::Result,
     ext::merge::is_merged_away,
     keys,
-    message::StoreMessage,
+    message::Lookup,
     meta::StoreMeta,
     peer::PeerContext,
     records::{clear_region, put_region, put_tombstone, region_state},
@@ -89,15 +89,25 @@ pub(crate) fn destroy<E: Engine>(
     region_state(&context.engines.kv, region.id)
 }
 
-/// Destroys an unavailable replica if the scheduler's newer record has no peer on this store.
-pub(crate) fn on_region_known<E: Engine>(region: &Region, router: &Router<E>, context: &PeerContext<E>) -> Result<()> {
-    let record = region_state(&context.engines.kv, region.id)?;
-    let Some(record) = record.filter(|record| is_unavailable(Some(record)) && !router.has_peer(region.id)) else {
+/// Destroys an unavailable replica if its region has merged away, or has a newer record without a peer on this store.
+pub(crate) fn destroy_if_removed<E: Engine>(
+    region_id: u64,
+    lookup: &Lookup,
+    router: &Router<E>,
+    context: &PeerContext<E>,
+) -> Result<()> {
+    let record = region_state(&context.engines.kv, region_id)?;
+    let Some(record) = record.filter(|record| is_unavailable(Some(record)) && !router.has_peer(region_id)) else {
         return Ok(());
     };
     let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
-    let is_newer = record.region.as_ref().is_none_or(|known| conf_ver(known) < conf_ver(region));
-    if is_newer && peer_on_store(region, context.store_id).is_none() {
+    let own = record.region.as_ref().map(conf_ver);
+    let is_removed = match lookup {
+        Lookup::Known(region) => own < Some(conf_ver(region)) && peer_on_store(region, context.store_id).is_none(),
+        Lookup::MergedAway(asked) => own <= Some(conf_ver(asked)),
+        Lookup::Unknown(_) => false,
+    };
+    if is_removed {
         destroy(record, context, &mut context.meta.lock())?;
     }
     Ok(())
@@ -134,30 +144,25 @@ impl StoreMeta {
 
 impl StoreMachine {
     /// Asks the scheduler whether the unavailable replicas are still members; they have no peer to do that.
-    pub(crate) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
+    pub(in crate::ext) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
         for region_id in self.ext.corrupted.iter().filter(|id| !router.has_peer(**id)) {
             #[cfg(not(core_only))]
             if router.meta().lock().ext.salvage.is_candidate(*region_id) {
                 continue;
             }
             let router = router.clone();
-            let callback = Box::new(move |known: KnownRegion| {
-                router.store_answer(StoreMessage::RegionKnown(Box::new(known.region)));
-            });
+            let callback = Box::new(move |known: KnownRegion| router.deliver_lookup(Lookup::of(known.region)));
             self.scheduler.ask_region(&Region { id: *region_id, ..Default::default() }, callback);
         }
     }
 
     /// Asks again, with the range, about a replica whose region the scheduler does not know: it may have merged away.
-    pub(crate) fn ask_for_heirs<E: Engine>(&self, region_id: u64, router: &Router<E>, kv: &E) -> Result<()> {
+    pub(in crate::ext) fn ask_for_heirs<E: Engine>(&self, region_id: u64, router: &Router<E>, kv: &E) -> Result<()> {
         let Some(asked) = region_state(kv, region_id)?.and_then(|record| record.region) else { return Ok(()) };
-        let (router, mut region) = (router.clone(), asked.clone());
+        let (router, region) = (router.clone(), asked.clone());
         let callback = Box::new(move |known: KnownRegion| {
             if is_merged_away(&region, &known) {
-                // For the replica, that equals a conf change that has removed all peers.
-                region.peers.clear();
-                region.region_epoch.get_or_insert_default().conf_ver += 1;
-                router.store_answer(StoreMessage::RegionKnown(Box::new(region)));
+                router.deliver_lookup(Lookup::MergedAway(Box::new(region)));
             }
         });
         self.scheduler.ask_region(&asked, callback);

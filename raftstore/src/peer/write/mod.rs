@@ -17,7 +17,7 @@ use crate::{
     epoch::EpochRule,
     error::Result,
     ext::hooks,
-    message::{Proposal, Waiting},
+    message::{Proposal, QueuedWrite, Waiting},
     refusal::Refusal,
 };
 
@@ -33,14 +33,14 @@ struct Batch {
 }
 
 impl<E: Engine> Peer<E> {
-    pub(crate) fn on_write(&mut self, command: WriteCommand) {
-        let bytes = command.write.size_bytes();
-        if let Err(refusal) = self.check_write(&command, bytes) {
+    pub(crate) fn on_write(&mut self, write: impl Into<QueuedWrite>) {
+        let write: QueuedWrite = write.into();
+        if let Err(refusal) = self.check_write(&write.command, write.bytes) {
             self.context.metrics.commands_refused.inc();
-            return (command.callback)(Err(refusal));
+            return (write.command.callback)(Err(refusal));
         }
-        self.proposals.write_bytes += bytes;
-        self.proposals.writes.push(command);
+        self.proposals.write_bytes += write.bytes;
+        self.proposals.writes.push(write);
     }
 
     fn check_write(&mut self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
@@ -72,22 +72,22 @@ impl<E: Engine> Peer<E> {
         self.proposals.write_bytes = 0;
         let (started, last) = (self.context.leases.now(), self.node.raft.last_index());
         let mut batch = Batch::default();
-        for WriteCommand { header, write, callback } in std::mem::take(&mut self.proposals.writes) {
+        for QueuedWrite { command, bytes, condition } in std::mem::take(&mut self.proposals.writes) {
+            let WriteCommand { header, write, callback } = command;
             // The role or the epoch may have changed while the write was queued.
             if let Err(refusal) = self.check_write_header(&header) {
                 callback(Err(refusal));
                 continue;
             }
-            let bytes = write.size_bytes();
-            let changes = match write {
-                Write::Changes(changes) if hooks::owns_write(&changes) => {
+            let changes = match (write, condition) {
+                (Write::Changes(changes), Some(condition)) => {
                     self.propose_batch(std::mem::take(&mut batch));
-                    hooks::propose_write(self, changes, callback);
+                    hooks::propose_write(self, changes, condition, callback);
                     continue;
                 }
-                Write::Changes(changes) => changes,
+                (Write::Changes(changes), None) => changes,
                 // Its result depends on the preceding writes, so it needs an entry of its own.
-                swap @ Write::CompareAndSwap(_) => {
+                (swap @ Write::CompareAndSwap(_), _) => {
                     self.propose_batch(std::mem::take(&mut batch));
                     self.propose(swap, vec![callback]);
                     continue;

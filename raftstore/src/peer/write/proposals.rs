@@ -8,10 +8,9 @@ use std::collections::VecDeque;
 use proto::eraftpb::Entry;
 
 use crate::{
-    command::WriteCommand,
     epoch::ChangesInFlight,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent},
-    message::Proposal,
+    message::{Proposal, QueuedWrite},
     metrics::Metrics,
     peer::admin::quorum_probe::QuorumProbe,
     refusal::Refusal,
@@ -22,7 +21,7 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct Proposals {
     /// Validated writes that wait to be batched into an entry.
-    pub(crate) writes: Vec<WriteCommand>,
+    pub(crate) writes: Vec<QueuedWrite>,
     /// The size of `writes` in bytes.
     pub(crate) write_bytes: usize,
     /// Proposals that are neither committed nor known to be lost, ordered by term and then by index.
@@ -61,7 +60,7 @@ impl Proposals {
             (probe.command.callback)(Err(refusal.clone()));
         }
         self.write_bytes = 0;
-        for command in std::mem::take(&mut self.writes) {
+        for QueuedWrite { command, .. } in std::mem::take(&mut self.writes) {
             metrics.commands_refused.inc();
             (command.callback)(Err(refusal.clone()));
         }

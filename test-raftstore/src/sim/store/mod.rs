@@ -189,6 +189,7 @@ impl SimStore {
         let (mut parts, snapshots) = hooks::around_start(self, scheduler, |directory| {
             let snapshots = SnapshotStore::new(directory, self.engines.kv.clone());
             let parts = build(config.clone(), layout, engines, snapshots.clone(), outbox, scheduler.clone(), logger)?;
+            parts.apply_workers.iter().for_each(|worker| worker.watch_probes());
             Ok((parts, snapshots))
         })?;
         self.incarnation += 1;

@@ -123,7 +123,7 @@ impl Simulation {
             due.push((rng.within(sync / 2..=sync * 3 / 2), Event::Persist { store, incarnation }));
         }
         for (worker, applying) in threads.applying.iter_mut().enumerate() {
-            if !*applying && !is_apply_stalled && !parts.apply_workers[worker].tasks().is_empty() {
+            if !*applying && !is_apply_stalled && parts.apply_workers[worker].has_work() {
                 *applying = true;
                 due.push((rng.within(5..=500), Event::Apply { store, incarnation, worker }));
             }

@@ -128,7 +128,7 @@ impl StalledDisks {
             let Some(running) = sim.stores.get_mut(&store).and_then(|it| it.running.as_mut()) else { continue };
             let has_work = [
                 running.parts.log_writer.iter().any(|writer| !writer.tasks().is_empty()),
-                running.parts.apply_workers.iter().any(|worker| !worker.tasks().is_empty()),
+                running.parts.apply_workers.iter().any(|worker| worker.has_work()),
             ];
             running.threads.stalled = match &mut self.stall {
                 Some(stall) if stall.victim.is_none_or(|victim| victim == store) => [0, 1].map(|stage| {
