@@ -152,6 +152,7 @@ mod maintenance;
 mod operators;
 mod pre_split;
 mod range_deletions;
+mod rate_limiter;
 mod region_heartbeats;
 mod safe_point_hold;
 mod safe_points;
@@ -175,6 +176,8 @@ pub use maintenance::Maintenance;
 #[doc(hidden)]
 pub use range_deletions::RangeDeletionAnnouncer;
 pub use range_deletions::RangeDeletionWatch;
+#[doc(hidden)]
+pub use rate_limiter::RateLimiter;
 pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;

@@ -4,9 +4,9 @@ use std::num::{NonZeroU64, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use client::RateLimiter;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::Instant;
 
 use crate::error::Result;
 
@@ -67,6 +67,11 @@ impl Sizes {
 }
 
 impl Work {
+    /// A limiter for all jobs of one run.
+    pub(crate) fn rate_limiter(&self) -> RateLimiter {
+        RateLimiter::new(self.rate_limit, Duration::from_millis(250))
+    }
+
     /// The number of jobs that may merge a chain at once: fewer if one job needs more than four full-size files.
     pub(crate) fn merging_jobs(&self, backups: u32) -> usize {
         let needed: u64 = (1..=backups).map(|number| self.sizes.file_of(number)).sum();
@@ -129,48 +134,19 @@ impl MemoryBudget {
     }
 }
 
-/// Paces all jobs together to a number of bytes a second.
-pub(crate) struct RateLimiter {
-    rate: Option<NonZeroU64>,
-    /// When the bytes that were taken so far are paid for.
-    paid_until: Mutex<Instant>,
-}
-
-impl RateLimiter {
-    /// The unused time that may be made up for in a burst.
-    const CREDIT: Duration = Duration::from_millis(250);
-
-    pub(crate) fn new(rate: Option<NonZeroU64>) -> Self {
-        Self { rate, paid_until: Mutex::new(Instant::now()) }
-    }
-
-    pub(crate) async fn take(&self, bytes: u64) {
-        let Some(rate) = self.rate else { return };
-        let until = {
-            let mut paid_until = self.paid_until.lock().await;
-            *paid_until = Self::pay(*paid_until, Instant::now(), bytes, rate);
-            *paid_until
-        };
-        tokio::time::sleep_until(until).await;
-    }
-
-    fn pay(paid_until: Instant, now: Instant, bytes: u64, rate: NonZeroU64) -> Instant {
-        let start = paid_until.max(now.checked_sub(Self::CREDIT).unwrap_or(now));
-        start + Duration::from_secs_f64(bytes as f64 / rate.get() as f64)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_rate_limit_adds_up_requests_and_saves_little_idle_time() {
-        let (start, rate) = (Instant::now(), NonZeroU64::new(1000).unwrap());
-        let first = RateLimiter::pay(start, start, 500, rate);
-        assert_eq!(RateLimiter::pay(first, start, 1500, rate) - start, Duration::from_secs(2));
-        let later = start + Duration::from_secs(60);
-        assert_eq!(RateLimiter::pay(first, later, 1000, rate) - later, Duration::from_millis(750));
+    #[tokio::test(start_paused = true)]
+    async fn the_rate_limit_adds_up_requests_and_saves_little_idle_time() {
+        let limiter = Work { rate_limit: NonZeroU64::new(1000), ..Work::default() }.rate_limiter();
+        let start = tokio::time::Instant::now();
+        tokio::join!(limiter.take(500), limiter.take(1500));
+        assert_eq!(start.elapsed(), Duration::from_secs(2));
+        tokio::time::advance(Duration::from_secs(58)).await;
+        limiter.take(1000).await;
+        assert_eq!(start.elapsed(), Duration::from_millis(60_750));
     }
 
     #[test]

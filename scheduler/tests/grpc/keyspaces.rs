@@ -13,8 +13,6 @@ use proto::pdpb::{ErrorType, ResponseHeader};
 use security::{Security, Settings, make};
 use serde_json::{Value, json};
 use storage::MemEngine;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::body::Body;
@@ -22,6 +20,7 @@ use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
 
 use crate::common::*;
+use crate::pages::ask;
 
 /// A cluster at format 2 whose leaders execute every order, and report a region only when it changes.
 #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
@@ -78,13 +77,9 @@ fn assert_rejected(header: Option<ResponseHeader>, kind: ErrorType, words: &str)
 
 /// The status and body of the response. `headers` are complete lines.
 pub async fn send(scheduler: &TestScheduler, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(&scheduler.address).await.unwrap();
-    let length = body.len();
-    let head = format!("{method} {path} HTTP/1.0\r\n{headers}content-length: {length}\r\n\r\n");
-    stream.write_all((head + body).as_bytes()).await.unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+    let more = format!("{headers}content-length: {}\r\n\r\n{body}", body.len());
+    let (head, body) = ask(scheduler, &format!("{method} {path}"), &more).await;
+    (head[9..12].parse().unwrap(), body)
 }
 
 const ROUTES: &str = "/pd/api/v2/keyspaces";

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use storage::hex::hex;
 
 use crate::common::*;
-use crate::pages::{ask, get};
+use crate::pages::get;
 
 const RULES: &str = "config/region-label/rules";
 
@@ -16,10 +16,7 @@ async fn api(scheduler: &TestScheduler, path: &str) -> Value {
 
 /// Sends a body without a content type, as client-java does. Returns the status code and the response's body.
 async fn send(scheduler: &TestScheduler, method: &str, path: &str, body: &Value) -> (u16, String) {
-    let body = body.to_string();
-    let more = format!("content-length: {}\r\n\r\n{body}", body.len());
-    let (head, body) = ask(scheduler, &format!("{method} /pd/api/v1/{path}"), &more).await;
-    (head.split(' ').nth(1).unwrap().parse().unwrap(), body)
+    crate::keyspaces::send(scheduler, method, &format!("/pd/api/v1/{path}"), "", &body.to_string()).await
 }
 
 fn rule(id: &str, start: &[u8], end: &[u8]) -> Value {

@@ -249,9 +249,10 @@ async fn schedulers_find_each_other_at_new_addresses() {
 }
 
 /// Head and body of what a scheduler answers to a browser.
-async fn browse(address: &str, path: &str) -> Option<(String, String)> {
+pub(super) async fn browse(address: &str, path: &str) -> Option<(String, String)> {
     let mut stream = TcpStream::connect(address).await.ok()?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.ok()?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.ok()?;
     answer.split_once("\r\n\r\n").map(|(head, body)| (head.to_owned(), body.to_owned()))

@@ -5,20 +5,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use super::group::{Group, wait_until};
+use super::group::{Group, browse, wait_until};
 use super::{BufReader, Process, program, run};
 
 /// Waits until `path` responds with this status, and a body that starts with `text`.
 async fn wait_for(address: &str, path: &str, status: u16, text: &str) {
     wait_until(&format!("{status} {text} from {path}"), async || {
-        let (mut stream, mut response) = (TcpStream::connect(address).await.ok()?, String::new());
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        stream.read_to_string(&mut response).await.ok()?;
-        let (head, body) = response.split_once("\r\n\r\n")?;
+        let (head, body) = browse(address, path).await?;
         (head.starts_with(&format!("HTTP/1.1 {status}")) && body.starts_with(text)).then_some(())
     })
     .await;

@@ -28,7 +28,7 @@ use storage::engine::durable;
 use storage::engine::folder::ACCEPT_LOSS;
 use storage::engine::rocks::{LostValue, RocksRenewal, damaged_table, is_wal_corruption, lost_value};
 use storage::hex::hex;
-use storage::{Cf, Engine, RocksEngine, RocksOptions};
+use storage::{Cf, RocksEngine, RocksOptions};
 
 use super::addresses::was_only_store;
 use super::bootstrap::raftstore_error;
@@ -90,14 +90,6 @@ pub(super) fn repair_kv(dir: &DataDir, options: RocksOptions, log: &Logger) -> R
     }
     renew_family(dir, &table, &lost, options, log)?;
     remove_marker(dir.path(), NOTE)
-}
-
-/// Raises the format if this start has left a snapshot for a later one. An earlier release would restore it even over a
-/// region that has arrived since. Call it before the store receives snapshots.
-pub(super) fn guard_unrestored_snapshots(data: &Path, kv: &impl Engine) -> Result<()> {
-    let is_unrestored = region_states(kv).map_err(raftstore_error)?.iter().any(|it| it.state() == PeerState::Applying);
-    // A program that brings its own engines has no such file.
-    if is_unrestored && data.join("KIND").exists() { raise_format_for_repair(data) } else { Ok(()) }
 }
 
 /// The replicas that a rebuild has yet to give up.
@@ -226,7 +218,7 @@ fn read(renewal: &RocksRenewal, cf: Cf, surveyed: &[RegionLocalState], log: &Log
 mod tests {
     use prost::Message;
     use proto::metapb::{Peer, Region};
-    use storage::{Durability, WriteBatch};
+    use storage::{Durability, Engine, WriteBatch};
 
     use super::*;
     use crate::data_dir::Kind;
@@ -268,21 +260,6 @@ mod tests {
         fs::write(dir.kv().join(ACCEPT_LOSS), "").unwrap();
         let result = check_consent(&dir, &RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
         assert!(result.is_err_and(|error| error.to_string().contains("other stores")));
-    }
-
-    #[test]
-    fn an_unrestored_snapshot_raises_the_format() {
-        for (state, format) in [(PeerState::Normal, "tinykv-data 4"), (PeerState::Applying, "tinykv-data 5")] {
-            let (data, kv) = (tempfile::tempdir().unwrap(), storage::MemEngine::new());
-            fs::write(data.path().join("KIND"), "tinykv-data 4 replicated complete\n").unwrap();
-            let region = Some(Region { id: 9, ..Default::default() });
-            let record = RegionLocalState { region, state: state as i32, ..Default::default() };
-            let mut batch = WriteBatch::new();
-            batch.put(Cf::Raft, raftstore::keys::region_state(9), record.encode_to_vec());
-            kv.write(batch, Durability::Sync).unwrap();
-            guard_unrestored_snapshots(data.path(), &kv).unwrap();
-            assert!(fs::read_to_string(data.path().join("KIND")).unwrap().starts_with(format));
-        }
     }
 
     #[test]

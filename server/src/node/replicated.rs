@@ -129,8 +129,6 @@ pub async fn start<E: Engine>(
     let (kv, surroundings) = (engines.kv.clone(), (&scheduler, &addresses, &metrics));
     let Regions { running, router, transport, traffic, link_task } =
         Regions::start(engines, dialer.clone(), &registration, surroundings, config, log)?;
-    #[cfg(feature = "rocksdb")]
-    super::repair::guard_unrestored_snapshots(&config.storage.data_dir, &kv)?;
 
     let limits = super::standalone::limits(config);
     let (servers, servers_stop) = stop::pair();

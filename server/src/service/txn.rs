@@ -16,7 +16,7 @@ use storage::ext::lock_wait::LockWaits;
 use storage::ext::{RegionCommand, keyspace};
 use storage::kv::AnyStorage;
 use storage::mvcc::with_scan_limit;
-use storage::raw::Limits;
+use storage::raw::{Limits, MemoryQuota};
 #[cfg(not(without_compat))]
 #[allow(deprecated)]
 use storage::txn::Command;
@@ -237,14 +237,21 @@ impl<S: AnyStorage> TxnCommands<S> {
 
     /// Runs a command on the calling thread, unless others would have to wait for long.
     async fn run_here<C: Rpc>(&self, ctx: Context, request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
-        let ran = {
-            let mut running = pin!(self.store.try_run(&ctx, request.clone(), &**room));
-            poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await
-        };
-        match ran {
+        match self.try_inline(&ctx, &request, &**room).await {
             Err(storage::Error::ManyRecords) => Box::pin(self.run_aside(ctx, request, room.clone())).await,
             ran => self.store.respond(&ctx, ran),
         }
+    }
+
+    /// Fails with `ManyRecords` if the command would occupy the calling thread for too long.
+    async fn try_inline<C: Rpc>(
+        &self,
+        ctx: &Context,
+        request: &C,
+        quota: &dyn MemoryQuota,
+    ) -> storage::Result<ResponseOf<C>> {
+        let mut running = pin!(self.store.try_run(ctx, request.clone(), quota));
+        poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await
     }
 
     async fn run_aside<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
@@ -263,9 +270,7 @@ impl<S: AnyStorage> TxnCommands<S> {
     async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
         let walked = async {
             if is_small_batch_get(&request) {
-                let quota = Inline(room.clone());
-                let mut running = pin!(self.store.try_run(ctx, request.clone(), &quota));
-                match poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await {
+                match self.try_inline(ctx, &request, &Inline(room.clone())).await {
                     Err(storage::Error::ManyRecords) => room.restart(),
                     result => return result,
                 }

@@ -1,46 +1,31 @@
-//! So many bytes a second, for all who share it.
+//! The rate limit of snapshots.
 
-use std::sync::{Mutex, PoisonError};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use client::RateLimiter;
 
-/// What was not used may be caught up with for so long.
-const BURST: Duration = Duration::from_millis(50);
-
-/// See the module.
+/// A limit on the bytes per second of all transfers that share it.
 pub struct Throttle {
-    /// 0 = no limit.
-    bytes_per_second: u64,
-    /// When everything that was let through so far is through at that rate.
-    through_at: Mutex<Option<Instant>>,
+    limiter: RateLimiter,
 }
 
 impl Throttle {
-    /// A limit for all who share it; 0 = none.
+    /// 0 is no limit.
     pub fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, through_at: Mutex::new(None) }
+        Self { limiter: RateLimiter::new(NonZeroU64::new(bytes_per_second), Duration::from_millis(50)) }
     }
 
     /// Returns when `bytes` more may pass.
     pub async fn take(&self, bytes: usize) {
-        if self.bytes_per_second == 0 {
-            return;
-        }
-        let needed = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        let through_at = {
-            let now = Instant::now();
-            let mut through_at = self.through_at.lock().unwrap_or_else(PoisonError::into_inner);
-            let earliest = now.checked_sub(BURST).unwrap_or(now);
-            let begin = through_at.unwrap_or(earliest).max(earliest);
-            *through_at.insert(begin + needed)
-        };
-        tokio::time::sleep_until(through_at).await;
+        self.limiter.take(bytes as u64).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -100,11 +100,7 @@ impl Environment {
 /// # Errors
 /// What is wrong with it.
 pub fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let number = |part: &str| part.parse::<u64>().map_err(|error| format!("SEEDS: {part:?} is not a seed: {error}"));
-    let seeds = match text.split_once("..") {
-        Some((first, end)) => number(first)?..number(end)?,
-        None => number(text)?..number(text)?.saturating_add(1),
-    };
+    let seeds = sim_kit::seeds::parse(text).map_err(|error| format!("SEEDS: {error}"))?;
     if seeds.is_empty() { Err(format!("SEEDS={text} contains no seed: a range excludes its end")) } else { Ok(seeds) }
 }
 

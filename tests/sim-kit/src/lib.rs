@@ -33,6 +33,7 @@ pub mod network;
 pub mod page;
 pub mod panics;
 pub mod rng;
+pub mod seeds;
 pub mod shrink;
 #[cfg(not(core_only))]
 pub mod snapshot_isolation;

@@ -23,8 +23,8 @@ pub struct Position {
     pub applied: u64,
 }
 
-/// GET `path` from a local HTTP server; the body as text when the answer is 200.
-pub async fn http_get(addr: &str, path: &str) -> Result<String, String> {
+/// GET `path` from a local HTTP server; the status line and the body.
+pub async fn http_response(addr: &str, path: &str) -> Result<(String, String), String> {
     let mut stream = TcpStream::connect(addr).await.map_err(|error| format!("connect to {addr}: {error}"))?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
@@ -32,11 +32,13 @@ pub async fn http_get(addr: &str, path: &str) -> Result<String, String> {
     stream.read_to_end(&mut answer).await.map_err(|error| error.to_string())?;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("an answer without a blank line")?;
-    let first = head.lines().next().unwrap_or_default();
-    if first.split_whitespace().nth(1) != Some("200") {
-        return Err(format!("{path}: {first}"));
-    }
-    Ok(body.to_owned())
+    Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
+}
+
+/// GET `path` from a local HTTP server; the body as text when the answer is 200.
+pub async fn http_get(addr: &str, path: &str) -> Result<String, String> {
+    let (status, body) = http_response(addr, path).await?;
+    if status.split_whitespace().nth(1) == Some("200") { Ok(body) } else { Err(format!("{path}: {status}")) }
 }
 
 /// The raft positions of every region on the store with this status port.

@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::location::Location;
@@ -46,6 +45,11 @@ pub(crate) enum ReadError {
 pub(crate) trait Files: Send + Sync {
     /// From now on, tells `observer` of requests that wait. `name` is the destination's.
     fn report_to(&self, _name: &str, _observer: &Arc<dyn Observer>) {}
+
+    /// The canonical path, if the files are in a local directory.
+    fn local_path(&self) -> Option<&std::path::Path> {
+        None
+    }
 
     /// `None` if the file does not exist.
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>>;
@@ -121,6 +125,11 @@ impl Destination {
 
     pub(crate) fn keys(&self) -> Option<&Keys> {
         self.keys.as_deref()
+    }
+
+    /// The same for a relative and an absolute path, so that a job can clear the problem of a manual run.
+    pub(crate) fn recorded_name(&self) -> String {
+        self.files.local_path().map_or_else(|| self.to_string(), |path| path.display().to_string())
     }
 
     /// Why the user may have meant S3, although this is a directory.
@@ -206,11 +215,6 @@ impl Destination {
     /// reveals no obstacle before a deletion fails.
     pub(crate) async fn deletion_obstacle(&self) -> Option<String> {
         self.files.deletion_obstacle(self.prefix.trim_end_matches('/')).await
-    }
-
-    /// The contents of the file for a manifest, plan or checkpoint.
-    pub(crate) fn encode(&self, document: &impl Serialize) -> Bytes {
-        self.keys().map_or_else(|| format::encode(document), |keys| format::encode_encrypted(document, keys))
     }
 
     /// Reads a manifest, plan or checkpoint, if it exists.

@@ -125,6 +125,10 @@ impl Files for Store {
         self.outages.report_to(name, observer);
     }
 
+    fn local_path(&self) -> Option<&std::path::Path> {
+        if let Backend::Directory(root, _) = &self.backend { Some(root) } else { None }
+    }
+
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>> {
         Box::pin(async move {
             let read = async { self.objects.get(&self.absolute(path)).await?.bytes().await };
@@ -193,8 +197,7 @@ impl Files for Store {
 
     fn deletion_obstacle<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
-            let Backend::Directory(root, _) = &self.backend else { return None };
-            let path = root.join(directory);
+            let path = self.local_path()?.join(directory);
             blocking(move || directory::deletion_obstacle(&path)).await
         })
     }

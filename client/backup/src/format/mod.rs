@@ -63,11 +63,7 @@ impl Header {
 
     /// Serialises a document that contains this header, in the earliest format that can express it.
     pub(crate) fn encode(&self, document: &impl Serialize, keys: Option<&Keys>) -> Bytes {
-        match (self.unix_seconds, keys) {
-            (Some(_), _) => encode_in_format_3(document, keys),
-            (None, Some(keys)) => encode_encrypted(document, keys),
-            (None, None) => encode(document),
-        }
+        if self.unix_seconds.is_some() { encode_in_format_3(document, keys) } else { encode(document, keys) }
     }
 
     /// The keyspace, if the backup covers nothing else.
@@ -146,14 +142,10 @@ pub(crate) struct Decoded<T> {
     pub(crate) is_encrypted: bool,
 }
 
-/// Serialises a manifest, plan or checkpoint with the format version and a checksum.
-pub(crate) fn encode(document: &impl Serialize) -> Bytes {
-    envelope(PLAIN_FORMAT, document)
-}
-
-/// The checksum covers the ciphertext, so that corruption is not taken for a wrong key.
-pub(crate) fn encode_encrypted(document: &impl Serialize, keys: &Keys) -> Bytes {
-    envelope(ENCRYPTED_FORMAT, &encrypt(document, keys))
+/// Serialises a document with the format version and a checksum. With `keys`, the checksum covers the ciphertext, so
+/// that corruption is not taken for a wrong key.
+pub(crate) fn encode(document: &impl Serialize, keys: Option<&Keys>) -> Bytes {
+    keys.map_or_else(|| envelope(PLAIN_FORMAT, document), |keys| envelope(ENCRYPTED_FORMAT, &encrypt(document, keys)))
 }
 
 pub(crate) fn encode_in_format_3(document: &impl Serialize, keys: Option<&Keys>) -> Bytes {
@@ -171,7 +163,7 @@ fn envelope(format: u64, body: &impl Serialize) -> Bytes {
     serde_json::to_vec(&envelope).expect("invariant: the body is JSON").into()
 }
 
-/// The inverse of [`encode`] and [`encode_encrypted`]. `file` is for the error.
+/// The inverse of [`encode`] and [`encode_in_format_3`]. `file` is for the error.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str, keys: Option<&Keys>) -> Result<Decoded<T>> {
     /// The only field that every later format promises.
     #[derive(Deserialize)]

@@ -60,7 +60,7 @@ impl Selection {
 
     /// The name of the marker. It does not depend on where the backup is stored.
     pub(super) fn marker(&self, manifest: &Manifest) -> String {
-        let name = format!("{}-{}", manifest.id, format::checksum(&format::encode(&(&self.scope, &self.range))));
+        let name = format!("{}-{}", manifest.id, format::checksum(&format::encode(&(&self.scope, &self.range), None)));
         match &self.new_name {
             Some(new_name) => format!("{name}-{}", format::checksum(new_name.as_bytes())),
             None => name,

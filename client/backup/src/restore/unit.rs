@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::join::{Join, Row};
 use crate::merge::Merge;
 use crate::model::{Contents, Dataset, Entry, KeyRange};
-use crate::work::{MIB, MemoryBudget, RateLimiter, Work, joined};
+use crate::work::{MIB, MemoryBudget, Work, joined};
 
 /// A write that takes longer has probably met an overloaded store, and succeeded only through the client's retries.
 const SLOW_WRITE: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub(super) struct Loader<T> {
     pub(super) work: Work,
     pub(super) marker: Marker,
     chain: Arc<Chain>,
-    limiter: RateLimiter,
+    limiter: client::RateLimiter,
     /// For the pages that are being written: two for each job, which a single job may also use.
     writes: MemoryBudget,
     window: Window,
@@ -56,8 +56,7 @@ pub(super) struct Loader<T> {
 impl<T: Target> Loader<T> {
     pub(super) fn new(target: &T, chain: &Arc<Chain>, work: &Work, marker: Marker) -> Self {
         let bytes = (work.jobs.get() as u64).saturating_mul(2 * MIB);
-        let (writes, window, limiter) =
-            (MemoryBudget::new(bytes), Window::new(bytes), RateLimiter::new(work.rate_limit));
+        let (writes, window, limiter) = (MemoryBudget::new(bytes), Window::new(bytes), work.rate_limiter());
         Self { target: target.clone(), work: work.clone(), marker, chain: chain.clone(), limiter, writes, window }
     }
 

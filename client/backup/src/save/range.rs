@@ -13,10 +13,10 @@ use crate::chain::Chain;
 use crate::cluster::{Source, retried};
 use crate::error::{Error, Result};
 use crate::format::data_file::Builder;
-use crate::format::{Checkpoint, DataFile, names};
+use crate::format::{self, Checkpoint, DataFile, names};
 use crate::join::{Join, Row};
 use crate::model::{Contents, Dataset, KeyRange, Kind};
-use crate::work::{MemoryBudget, RateLimiter, Work, blocking, joined};
+use crate::work::{MemoryBudget, Work, blocking, joined};
 
 /// A slow job writes a checkpoint this often, so that a kill loses little work.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub(super) struct Run<S> {
     source: S,
     timestamp: u64,
     next_file: AtomicU64,
-    limiter: RateLimiter,
+    limiter: client::RateLimiter,
     /// For the files that are being compressed or uploaded.
     uploads: MemoryBudget,
 }
@@ -53,7 +53,7 @@ impl<S: Source> Run<S> {
             source: source.clone(),
             timestamp: attempt.header.timestamp,
             next_file: AtomicU64::new(1),
-            limiter: RateLimiter::new(work.rate_limit),
+            limiter: work.rate_limiter(),
             uploads: MemoryBudget::new(work.sizes.file.saturating_mul(work.jobs.get().max(2) as u64)),
         }
     }
@@ -174,7 +174,7 @@ impl<'a, S: Source> Part<'a, S> {
         // Scanning an empty range again is cheaper than a durable write.
         if contents != Contents::default() || !checkpoint.files.is_empty() {
             let destination = &run.chain.destination;
-            destination.put(&run.new_path("done"), destination.encode(&checkpoint)).await?;
+            destination.put(&run.new_path("done"), format::encode(&checkpoint, destination.keys())).await?;
         }
         Ok(checkpoint)
     }

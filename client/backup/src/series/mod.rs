@@ -72,7 +72,7 @@ pub async fn back_up_and_prune<S: Source>(
     let owner = Owner { cluster_id: source.cluster_id(), scope: options.scope.clone(), newest };
     let mut pruning = Pruning::new(&series, owner, retention, work);
     let pruned = pruning.run(was_restoring || is_restoring(source).await).await;
-    let mut record = PruningRecord::new(manifest.header.recorded_scope(), &recorded_name(destination));
+    let mut record = PruningRecord::new(manifest.header.recorded_scope(), &destination.recorded_name());
     (record.has_failed, record.has_shrunk) = (pruned.is_err() || pruning.has_doubts, pruning.has_shrunk);
     // An earlier release denies this record to a limited certificate.
     if let Err(error) = retried(|| source.record_pruning(&record)).await
@@ -107,13 +107,6 @@ async fn is_restoring<S: Source>(source: &S) -> bool {
         Ok(restores) => !restores.is_empty(),
         Err(error) => matches!(error, Error::Cluster { is_retryable: true, .. }),
     }
-}
-
-/// The same for a relative and an absolute path, so that a job can clear the problem of a manual run.
-fn recorded_name(destination: &Destination) -> String {
-    let name = destination.to_string();
-    let path = std::fs::canonicalize(name.strip_prefix("file://").unwrap_or(&name));
-    path.map_or(name, |path| path.display().to_string())
 }
 
 fn report_new_chain(file: &str, problem: &str, work: &Work) {

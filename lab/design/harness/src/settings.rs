@@ -64,12 +64,7 @@ pub(crate) fn given_argument() -> String {
 }
 
 fn parse_seeds(text: &str) -> Result<Seeds, String> {
-    let seeds = match text.split_once("..") {
-        Some((first, end)) => match (first.parse(), end.parse()) {
-            (Ok(first), Ok(end)) if first < end => Some(Seeds::Range(first..end)),
-            _ => None,
-        },
-        None => text.parse().ok().map(Seeds::One),
-    };
+    let range = sim_kit::seeds::parse(text).ok().filter(|range| !range.is_empty());
+    let seeds = text.parse().ok().map(Seeds::One).or(range.map(Seeds::Range));
     seeds.ok_or_else(|| format!("SEEDS={text} is not valid; use one seed such as 7, or a range such as 0..50"))
 }

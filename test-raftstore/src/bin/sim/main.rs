@@ -97,14 +97,8 @@ enum Bug {
 }
 
 fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let number = |part: &str| part.parse::<u64>().map_err(|error| format!("{part:?} is not a seed: {error}"));
-    match text.split_once("..") {
-        Some((first, end)) if number(first)? > number(end)? => {
-            Err(format!("the range is reversed; use {end}..{first}"))
-        }
-        Some((first, end)) => Ok(number(first)?..number(end)?),
-        None => number(text).map(|seed| seed..seed + 1),
-    }
+    let Range { start, end } = sim_kit::seeds::parse(text)?;
+    if start > end { Err(format!("the range is reversed; use {end}..{start}")) } else { Ok(start..end) }
 }
 
 fn main() -> ExitCode {

@@ -7,11 +7,9 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use test_cluster::process::{Process, server_binary};
-use test_cluster::status::{http_get, positions};
+use test_cluster::status::{http_get, http_response, positions};
 use test_cluster::wait::{wait_true, wait_until};
 use test_cluster::{Cluster, Options, TIMEOUT, ports};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::bad_start::folder;
 
@@ -22,11 +20,8 @@ async fn wait_ready(status_addr: &str) {
 /// Waits until the store is alive but not ready, for this reason.
 async fn wait_unready(status_addr: &str, reason: &str) {
     wait_until(reason, TIMEOUT, || async {
-        let mut response = String::new();
-        let mut stream = TcpStream::connect(status_addr).await.map_err(|error| error.to_string())?;
-        stream.write_all(b"GET /ready HTTP/1.1\r\nHost: store\r\nConnection: close\r\n\r\n").await.expect("send");
-        stream.read_to_string(&mut response).await.expect("receive");
-        if response.starts_with("HTTP/1.1 503") && response.contains(reason) { Ok(()) } else { Err(response) }
+        let (status, body) = http_response(status_addr, "/ready").await?;
+        (status.starts_with("HTTP/1.1 503") && body.contains(reason)).then_some(()).ok_or(format!("{status}: {body}"))
     })
     .await;
     assert_eq!(http_get(status_addr, "/health").await.as_deref(), Ok("ok\n"));

@@ -16,7 +16,7 @@ use test_raft::group::{Breakage, Counts};
 #[command(name = "sim-raft")]
 struct Arguments {
     /// The seeds to run: one seed, or a range `a..b` that excludes `b`.
-    #[arg(long, value_parser = parse_seeds, default_value = "0..5000")]
+    #[arg(long, value_parser = sim_kit::seeds::parse, default_value = "0..5000")]
     seeds: Range<u64>,
     /// Run this seed twice, check that both runs are identical, and print the result.
     #[arg(long, value_name = "SEED")]
@@ -30,14 +30,6 @@ struct Arguments {
     /// List the faults for --broken, each with the invariants that are expected to detect it.
     #[arg(long)]
     list_broken: bool,
-}
-
-fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let number = |part: &str| part.parse::<u64>().map_err(|error| format!("{part:?} is not a seed: {error}"));
-    match text.split_once("..") {
-        Some((first, end)) => Ok(number(first)?..number(end)?),
-        None => number(text).map(|seed| seed..seed + 1),
-    }
 }
 
 fn parse_breakage(name: &str) -> Result<Breakage, String> {
