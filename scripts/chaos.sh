@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make chaos`: builds the driver in server/benches/chaos, and runs it in place of this shell, so that it receives Ctrl-C.
+# `make chaos`: builds the driver in tests/chaos/driver, and runs it in place of this shell, so that it receives Ctrl-C.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -10,16 +10,16 @@ source scripts/progress.sh
 source scripts/crates.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
-# The profile and features of `make test`, whose crates are then reused.
-readonly BUILD=(cargo build --profile quick --workspace --features xtask/upkeep --bench chaos)
 
 claim_target_folder
 take_crates quick
-with_progress "building the driver" "${BUILD[@]}"
+# Reuse the crates of `make test`. Cargo enables the features of dev-dependencies only if it also builds some test.
+with_progress "building the driver" \
+  cargo build --profile quick --workspace --features xtask/upkeep --bin chaos-driver --test compatibility
 cargo build --quiet --profile quick -p chaos-preload
-driver=$("${BUILD[@]}" --quiet --message-format json | sed -n 's|.*"executable":"\([^"]*/chaos-[0-9a-f]*\)".*|\1|p')
 
 target=$(realpath "$(target_folder)")
+driver=$target/quick/chaos-driver
 export TINYKV_PROGRAMS=${TINYKV_PROGRAMS:-$target/debug} OUT=${OUT:-$target/chaos}
 export TINYKV_CHAOS_PRELOAD=$target/quick/libchaos_preload.so
 unset TINYKV_KEYSPACE

@@ -1,7 +1,7 @@
 //! `make mutants`, which is `cargo run -p xtask -- mutants`: puts known bugs into a copy of the tree, one at a time, and sees that each
 //! is noticed by the rule that it breaks.
 //!
-//! A bug is a patch in a folder `bugs` of a crate that tests others; its head says what the bug is and which rules name it. First the
+//! A bug is a patch in `tests/mutants/CRATE`; its head says what the bug is and which rules name it. First the
 //! crate's campaign runs over a range of seeds, then the tests that the patch names, then the graded tests of the bug's project, if it has
 //! one. A campaign may also be able to break promises by itself, without a patch. A bug that nobody notices, or that is noticed by another
 //! rule only, survives, and the chore fails: either the tests have a hole or the diagnosis misleads.
@@ -18,10 +18,8 @@ use crate::verdict::Verdict;
 
 /// A crate with a folder of bugs, and who notices them.
 struct Zoo {
-    /// Its name.
+    /// Its name, and that of its directory in `tests/mutants`.
     package: &'static str,
-    /// Its directory, relative to the root.
-    directory: &'static str,
     /// The crate with the program that runs seeds.
     judge: &'static str,
     /// That program.
@@ -39,10 +37,9 @@ struct Zoo {
 }
 
 /// A crate whose bugs show in its own tests, or in simulated clusters with transactions.
-const fn under_transactions(package: &'static str, directory: &'static str) -> Zoo {
+const fn under_transactions(package: &'static str) -> Zoo {
     Zoo {
         package,
-        directory,
         judge: "test-raftstore",
         campaign: "sim",
         flags: &["--transactions"],
@@ -56,7 +53,6 @@ const fn under_transactions(package: &'static str, directory: &'static str) -> Z
 const ZOOS: [Zoo; 6] = [
     Zoo {
         package: "test-raft",
-        directory: "tests/test-raft",
         judge: "test-raft",
         campaign: "sim-raft",
         flags: &[],
@@ -67,7 +63,6 @@ const ZOOS: [Zoo; 6] = [
     },
     Zoo {
         package: "test-raftstore",
-        directory: "test-raftstore",
         judge: "test-raftstore",
         campaign: "sim",
         flags: &[],
@@ -76,12 +71,11 @@ const ZOOS: [Zoo; 6] = [
         graded: Some("lab"),
         promises: None,
     },
-    under_transactions("storage", "storage"),
-    under_transactions("change-feed", "raftstore/change-feed"),
-    under_transactions("client-core", "client/core"),
+    under_transactions("storage"),
+    under_transactions("change-feed"),
+    under_transactions("client-core"),
     Zoo {
         package: "scheduler",
-        directory: "scheduler",
         judge: "test-raftstore",
         campaign: "sim",
         flags: &["--auto-schedule"],
@@ -129,7 +123,7 @@ pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
     let _scratch = crate::tree::Scratch::claim("mutants")?;
     let mut bugs = Vec::new();
     for zoo in ZOOS.iter().filter(|zoo| package.is_none_or(|package| package == zoo.package)) {
-        bugs.extend(patch::all_of(zoo.directory)?.into_iter().map(|patch| (zoo, patch)));
+        bugs.extend(patch::all_of(zoo.package)?.into_iter().map(|patch| (zoo, patch)));
     }
     let known: Vec<String> = bugs.iter().map(|(_, patch)| patch.name.clone()).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(name)) {
@@ -229,7 +223,7 @@ mod tests {
 
     /// Whether this is the tree of a student, which has no bugs to put back.
     fn is_handout() -> bool {
-        ZOOS.iter().all(|zoo| !crate::tree::root().join(zoo.directory).join("bugs").exists())
+        !crate::tree::root().join("lab/plain").exists()
     }
 
     #[test]
@@ -239,7 +233,7 @@ mod tests {
         }
         let tree = Tree::copy("check").unwrap();
         for zoo in &ZOOS {
-            let patches = patch::all_of(zoo.directory).unwrap();
+            let patches = patch::all_of(zoo.package).unwrap();
             assert!(patches.len() >= 10, "only {} bugs are left in {}", patches.len(), zoo.package);
             for patch in patches {
                 tree.apply(&patch).map(drop).unwrap_or_else(|error| panic!("{error}"));
@@ -267,7 +261,7 @@ mod tests {
             return;
         }
         let mut known = std::collections::BTreeMap::new();
-        for patch in ZOOS.iter().flat_map(|zoo| patch::all_of(zoo.directory).unwrap()) {
+        for patch in ZOOS.iter().flat_map(|zoo| patch::all_of(zoo.package).unwrap()) {
             for tests in &patch.tests {
                 let functions = known.entry(tests.package.clone()).or_insert_with(|| functions(&tests.package));
                 for name in &tests.names {

@@ -58,9 +58,9 @@ impl Tests {
     }
 }
 
-/// All bugs in the folder of a crate, by name.
-pub fn all_of(directory: &str) -> Result<Vec<Patch>> {
-    let folder = root().join(directory).join("bugs");
+/// All bugs of a crate, by name.
+pub fn all_of(package: &str) -> Result<Vec<Patch>> {
+    let folder = root().join("tests/mutants").join(package);
     let mut patches = Vec::new();
     for entry in fs::read_dir(&folder).map_err(at(&folder))? {
         let path = entry.map_err(at(&folder))?.path();

@@ -51,7 +51,8 @@
 //! | `bad_start` | starts that must be refused |
 //!
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
-//! part with `make test TEST=processes::crash::`.
+//! part with `make test TEST=processes::crash::`. This package has no programs: cargo builds them for the
+//! integration tests of their own packages, so test the whole workspace or set `TINYKV_PROGRAMS`.
 
 mod availability;
 mod backup;

@@ -20,7 +20,7 @@ const BOUND: Duration = Duration::from_secs(120);
 const CERTIFICATE_METRIC: &str = "tinykv_certificate_seconds_left";
 
 fn path(relative: &str) -> PathBuf {
-    Path::new("..").join(relative)
+    Path::new("../..").join(relative)
 }
 
 fn read(relative: &str) -> String {

@@ -2,7 +2,7 @@
 //!
 //! Every resulting state must open, with all that was acknowledged. The tests of `storage` cover the engines' writes.
 
-#[path = "../../../storage/tests/power_failure/volatile_disk.rs"]
+#[path = "../../../../storage/tests/suite/power_failure/volatile_disk.rs"]
 mod volatile_disk;
 
 use std::fs;

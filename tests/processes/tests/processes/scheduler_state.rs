@@ -249,7 +249,7 @@ async fn a_recovery_from_one_running_store_keeps_the_safe_point() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_store_of_format_4_rebuilds_the_gc_state() {
-    const ARCHIVE: &str = "../tests/released/format-4/data.tar.xz";
+    const ARCHIVE: &str = "../released/format-4/data.tar.xz";
     const SAFE_POINT: u64 = 471_444_448_717_570_048;
     let mut cluster = Cluster::prepare(Options::default());
     let mut tar = std::process::Command::new("tar");

@@ -18,7 +18,7 @@ pub const RENAMED_KEYS: [(&str, &str, &str); 4] = [
 ];
 
 fn root() -> PathBuf {
-    Path::new("..").canonicalize().expect("tests run in the directory of their package")
+    Path::new("../..").canonicalize().expect("tests run in the directory of their package")
 }
 
 fn record(name: &str) -> PathBuf {

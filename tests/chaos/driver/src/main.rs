@@ -1,0 +1,114 @@
+//! `make chaos`: real processes under load, faults and administration. docs/contribute/testing.md describes it.
+//!
+//! The crate `chaos` has the workloads and their checks; this driver adds all that is specific to tinykv's programs.
+//! Invariant: every process, mount and file belongs to a value on the stack, so cancelling the run cleans up.
+
+mod database;
+mod disk;
+mod faults;
+mod jobs;
+mod operator;
+mod settings;
+mod testbed;
+mod tools;
+
+use std::panic::AssertUnwindSafe;
+use std::process::ExitCode;
+
+use chaos::{Load, Report};
+use futures_util::FutureExt;
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::database::Database;
+use self::faults::Kind;
+use self::settings::Settings;
+use self::testbed::Testbed;
+
+type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let Some(preload) = std::env::var_os("TINYKV_CHAOS_PRELOAD") else {
+        eprintln!("chaos: TINYKV_CHAOS_PRELOAD is not set; run this program with `make chaos`");
+        return ExitCode::from(2);
+    };
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+    let mut signals = kinds.map(|kind| signal(kind).expect("handle a signal"));
+    let interrupted = futures_util::future::select_all(signals.iter_mut().map(|signal| signal.recv().boxed()));
+    let result = tokio::select! {
+        biased;
+        _ = interrupted => Err("interrupted, so there is no verdict".into()),
+        result = async { run(&Settings::read(preload.into())?).await } => result,
+    };
+    match result {
+        Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
+        Err(error) => {
+            eprintln!("chaos: {error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+async fn run(settings: &Settings) -> Result<bool> {
+    let mut testbed = Testbed::prepare(settings).await?;
+    let kinds: Vec<Kind> = settings.kinds.iter().copied().filter(|kind| testbed.obstacle(*kind).is_none()).collect();
+    if let (true, Some(obstacle)) = (kinds.is_empty(), testbed.obstacle(settings.kinds[0])) {
+        return Err(format!("no selected fault can run: {obstacle}").into());
+    }
+    // An earlier verdict must not stand beside this run's logs.
+    let page = settings.out.join("chaos.html");
+    let written =
+        std::fs::create_dir_all(&settings.out).and_then(|()| std::fs::write(&page, "The run has not finished."));
+    written.map_err(|error| format!("cannot write {}: {error}; OUT must be a directory", page.display()))?;
+    testbed.keep_logs_in = Some(settings.out.clone());
+
+    println!("starting three schedulers and five stores; seed {}", settings.seed);
+    if let Err(error) = checked(start(&mut testbed)).await {
+        return Err(format!("{error}; the logs are in {}", settings.out.display()).into());
+    }
+    let database = Database::connect(&testbed.cluster).await?;
+    let mut load = Load::new(settings.seed);
+    load.start_feed(database.feed().await?);
+    load.start_bank(&database);
+    load.start_registers(&database);
+    jobs::start(&mut load, &database.0, &testbed);
+
+    let mut injected = Vec::new();
+    let outcome = checked(faults::run(&mut testbed, &mut load, &kinds, settings.duration, &mut injected)).await;
+    println!("checking");
+    let mut report = load.finish().await;
+    report.check("faults", outcome);
+    check_cluster(&mut testbed, &database, &mut report).await;
+    for kind in Kind::ALL.into_iter().filter(|kind| !injected.contains(kind)) {
+        let reason = if settings.kinds.contains(&kind) { "the run ended before its turn" } else { "not in ONLY" };
+        report.not_run(kind.name(), testbed.obstacle(kind).unwrap_or(reason));
+    }
+    println!("{report}");
+    std::fs::write(&page, report.to_html())?;
+    println!("the page is {}, and the logs are beside it", page.display());
+    Ok(report.has_passed())
+}
+
+async fn start(testbed: &mut Testbed) -> Result<()> {
+    testbed.cluster.start_members().await;
+    testbed.check_preload()?;
+    operator::wait_until_healthy(testbed).await
+}
+
+async fn check_cluster(testbed: &mut Testbed, database: &Database, report: &mut Report) {
+    if testbed.has_health_commands {
+        report.check("replicas", checked(operator::compare_replicas(testbed)).await);
+    } else {
+        report.not_run("health and replicas", "these programs have no `health` or `region check`");
+    }
+    report.check("restore", checked(jobs::restore(&testbed.tools, &database.0)).await);
+    report.check_none("processes", &testbed.crashes(), "none panicked, and none exited without a cause");
+}
+
+/// The result of a step. The process harness reports a failure as a panic, which must not cost the report.
+async fn checked<T>(step: impl Future<Output = Result<T>>) -> Result<T, String> {
+    match AssertUnwindSafe(step).catch_unwind().await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(panic) => Err(panic.downcast().map_or_else(|_| "the driver panicked".to_owned(), |message| *message)),
+    }
+}
