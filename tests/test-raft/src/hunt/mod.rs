@@ -128,7 +128,8 @@ fn draw_input(rng: &mut Rng, world: &World) -> Vec<Action> {
         80..84 => {
             let pairs = (0..nodes / 2).flat_map(|near| (nodes / 2..nodes).map(move |far| (next(near), next(far))));
             let cuts = pairs.flat_map(|(near, far)| [Action::Cut(near, far), Action::Cut(far, near)]);
-            [Action::Mend].into_iter().chain(cuts).chain([rival]).collect()
+            let near_rival = (nodes > 3 && rng.chance(700)).then_some(Action::Campaign(next(1)));
+            [Action::Mend].into_iter().chain(cuts).chain([rival]).chain(near_rival).collect()
         }
         84..88 => vec![Action::Crash(leader, 0, false), Action::Restart(leader), Action::Mend, rival],
         88..92 => vec![Action::Mend],
