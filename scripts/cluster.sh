@@ -330,12 +330,14 @@ start_all() {
   done
   if ((${#down[@]} == 0)); then
     say "already running"
+    # An earlier start may have been interrupted.
+    if [[ ! -x $(target_folder)/debug/tinykv ]]; then build_client; fi
     status
     return
   fi
   check_ports "${down[@]}"
   bash scripts/setup.sh cluster
-  bash scripts/build.sh
+  bash scripts/build.sh --servers
   find_binaries
   save_settings
   if ((TLS)); then "$binaries/tinykv-ctl" certificates "$DATA/certificates" >/dev/null; fi
@@ -348,7 +350,15 @@ start_all() {
   wait_until "the stores" stores_answer
   wait_until "a leader in every region" regions_are_led
   printf '    serving after %d ms\n' $(((${EPOCHREALTIME/[.,]/} - begin) / 1000))
+  build_client
   greet
+}
+
+# Compiles the last program while the cluster serves. Releases the lock, so that the cluster can be stopped meanwhile.
+build_client() {
+  exec 9>&-
+  say "the cluster serves clients at $(scheduler_addresses); building the command-line client tinykv"
+  bash scripts/build.sh || die "the cluster runs, but tinykv was not built; to try again: make build"
 }
 
 greet() {

@@ -11,7 +11,7 @@ crates_folder() {
   key=$({
     rustc -vV
     cat Cargo.lock Cargo.toml .cargo/config.toml scripts/crates.sh
-    printf '%s' "${RUSTFLAGS:-} ${CARGO_PROFILE_DEV_OPT_LEVEL:-}"
+    printf '%s' "${RUSTFLAGS:-}"
   } | sha256sum)
   printf '%s/tinykv/crates-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "${key:0:16}"
 }
@@ -24,10 +24,10 @@ lock_crates() {
 }
 
 # Copies the cached dependencies into a profile's directory, if nothing was built there yet.
-#   take_crates debug|quick
+#   take_crates debug|debug-unoptimized|quick
 take_crates() (
   cache=$(crates_folder)
-  kept=$cache/$1 target=$(target_folder)/$1
+  kept=$cache/$1 target=$(target_folder)/${1%-unoptimized}
   lock_crates "$cache"
   if [[ -d $target/.fingerprint || ! -d $kept ]]; then exit 0; fi
   mkdir -p "$target"
@@ -35,10 +35,10 @@ take_crates() (
 )
 
 # Caches the dependencies in a profile's directory, once for each purpose, and removes the caches of other versions.
-#   keep_crates debug|quick PURPOSE
+#   keep_crates debug|debug-unoptimized|quick PURPOSE
 keep_crates() (
   cache=$(crates_folder) purpose=$2 own=()
-  kept=$cache/$1 target=$(target_folder)/$1
+  kept=$cache/$1 target=$(target_folder)/${1%-unoptimized}
   lock_crates "$cache"
   if [[ -f $cache/for-$purpose ]]; then exit 0; fi
   # Folders are named after packages, files after libraries and programs.
