@@ -107,7 +107,6 @@ impl Ctl {
         Self::open(endpoints, security, Some(timeout)).await
     }
 
-    #[allow(clippy::disallowed_methods, reason = "only tests must avoid the default timeouts")]
     async fn open(endpoints: Vec<String>, security: &security::Settings, timeout: Option<Duration>) -> Result<Self> {
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let security = Security::open(security, &log)?;

@@ -121,6 +121,7 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
             self.clients.send_resolved();
             self.rest();
             if count <= TOGETHER {
+                #[allow(clippy::disallowed_methods, reason = "this thread pauses to gather writes")]
                 std::thread::sleep(GATHER);
             }
         }

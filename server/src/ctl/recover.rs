@@ -84,7 +84,6 @@ pub(crate) fn write(
 }
 
 /// Asks the schedulers that the stores know.
-#[allow(clippy::disallowed_methods, reason = "only tests must avoid the default timeouts")]
 async fn no_scheduler_leads(cluster_id: u64, addresses: BTreeSet<&String>) -> Result<()> {
     for address in addresses {
         let log = slog::Logger::root(slog::Discard, slog::o!());

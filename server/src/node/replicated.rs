@@ -246,7 +246,6 @@ fn with_real_ports(config: &Config, ports: &Ports) -> Config {
 ///
 /// # Errors
 /// Something else answers at its address.
-#[allow(clippy::disallowed_methods, reason = "only tests must avoid the default timeouts")]
 pub(super) async fn find_scheduler(
     dir: &DataDir,
     endpoints: Endpoints,

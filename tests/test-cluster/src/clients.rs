@@ -1,7 +1,7 @@
 //! Clients whose timeouts and retry budgets outlast a busy machine, unless [`limits`] are strict.
 //!
 //! By default `tikv-client` waits 2 s for a response and retries for 1.5 s, less than one election can take under load.
-//! `server/clippy.toml` therefore makes the process tests connect through this module.
+//! `tests/processes/clippy.toml` therefore makes the process tests connect through this module.
 //!
 //! Its raw scans, `Transaction::get`, `Snapshot::get` and lock resolution ignore the configured backoff. A test that
 //! uses them needs [stable leaders](crate::Options::stable_leaders), or must [`retry`].
