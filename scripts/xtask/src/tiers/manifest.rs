@@ -1,6 +1,6 @@
 //! `tests/tiers.toml`: which tests `make test` runs, and the parts of `make test-all`.
 //!
-//! A test's id is `package/target::path`, as in `server/processes::bank::money_is_kept`. A selector is a prefix of ids.
+//! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`. A selector is a prefix of ids.
 
 use std::{collections::BTreeMap, fs};
 
@@ -23,6 +23,9 @@ pub struct Tiers {
     /// The parts of `make test-all`, in order.
     #[serde(rename = "part")]
     pub parts: Vec<Part>,
+    /// The prefix that ids had in a release, by their prefix today.
+    #[serde(default)]
+    earlier_ids: BTreeMap<String, String>,
 }
 
 /// Tests of the workspace, and how to build and run them.
@@ -36,6 +39,9 @@ pub struct Selection {
     /// Selectors of tests to leave out of these.
     #[serde(default)]
     pub except: Vec<String>,
+    /// The programs whose tests mostly wait for timeouts, and so run beside the others.
+    #[serde(default)]
+    pub waiting: Vec<String>,
     /// Whether the tests start the programs of `make build` instead of those that `cargo` builds with them.
     #[serde(default)]
     pub real_programs: bool,
@@ -83,11 +89,28 @@ impl Tiers {
         [&self.test].into_iter().chain(self.parts.iter().filter_map(|part| part.tests.as_ref()))
     }
 
+    /// Whether a test's id, or the one that it had in a release, contains `filter`.
+    pub fn matches(&self, id: &str, filter: &str) -> bool {
+        let mut earlier = self.earlier_ids.iter().filter_map(|(new, old)| Some(old.clone() + id.strip_prefix(new)?));
+        id.contains(filter) || earlier.any(|id| id.contains(filter))
+    }
+
     /// The part with this name.
     pub fn part(&self, name: &str) -> Result<&Part> {
         self.parts.iter().find(|part| part.name == name).ok_or_else(|| Error::UnknownPart {
             name: name.to_owned(),
             known: self.parts.iter().map(|part| part.name.clone()).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_also_selects_a_test_by_its_released_id() {
+        let matches = |filter| Tiers::load().unwrap().matches("processes/processes::bank::kept", filter);
+        assert_eq!(["bank::", "server/processes::bank", "server/lib"].map(matches), [true, true, false]);
     }
 }

@@ -1,19 +1,18 @@
 //! `make test` and `make test-all`: runs the tiers that `tests/tiers.toml` defines.
 //!
-//! Every test runs in a process of its own, as many at a time as there are cores. A run does not stop at a failure, so that
-//! one run shows all of them.
+//! Every test runs in a process of its own, as many at a time as there are cores, and as many again of those that
+//! mostly wait. A run does not stop at a failure, so that one run shows all of them.
 
 mod coverage;
 mod manifest;
+mod record;
 mod tally;
 
-use std::{
-    env,
-    time::{Duration, Instant},
-};
+use std::{env, sync::Mutex, thread, time::Duration};
 
 use self::{
     manifest::{Part, Selection, Tiers},
+    record::Records,
     tally::Tally,
 };
 use crate::{
@@ -24,6 +23,7 @@ use crate::{
 
 /// A test that runs longer than this hangs. The longest one takes a few minutes.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
+const UNPOISONED: &str = "invariant: reporting an outcome does not panic";
 
 /// Runs the tests of `make test`, or, if `filter` is not empty, the tests of any tier whose ids contain it.
 pub fn test(filter: &str) -> Result<()> {
@@ -32,30 +32,30 @@ pub fn test(filter: &str) -> Result<()> {
     coverage::check(&tiers, &programs)?;
     match filter {
         "" => run_tests(&tiers.test, &programs, |id| tiers.test.contains(id)),
-        _ => run_tests(&tiers.test, &programs, |id| id.contains(filter)),
+        _ => run_tests(&tiers.test, &programs, |id| tiers.matches(id, filter)),
     }
 }
 
-/// Runs the named parts of `make test-all`; all of them if none is named.
+/// Runs the named parts of `make test-all`. Without names, runs those that have not passed on this commit.
 pub fn test_all(names: &[String]) -> Result<()> {
     let tiers = Tiers::load()?;
     let parts: Vec<&Part> = match names {
         [] => tiers.parts.iter().collect(),
         _ => names.iter().map(|name| tiers.part(name)).collect::<Result<_>>()?,
     };
-    let (mut summary, mut failed) = (String::new(), Vec::new());
+    let records = Records { root: tree::root().to_owned(), directory: tree::target().join("test-all") };
+    let resumes = names.is_empty() && env::var("AGAIN").as_deref() != Ok("1");
+    let mut failed = Vec::new();
     for part in parts {
         println!("\n======== {}: {}", part.name, part.about);
-        let begin = Instant::now();
-        let outcome = run_part(part);
-        let verdict = if outcome.is_ok() { "pass" } else { "FAIL" };
-        summary.push_str(&format!("{verdict} {:>5} s  {}\n", begin.elapsed().as_secs(), part.name));
-        if let Err(error) = outcome {
-            eprintln!("error: {error}");
+        let passes = || run_part(part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
+        if resumes && records.has_passed(&part.name)? {
+            println!("it has passed on this commit; AGAIN=1 repeats it");
+        } else if !records.run(&part.name, passes)? {
             failed.push(part.name.as_str());
         }
     }
-    print!("\n{summary}");
+    print!("\n{}", records.table(tiers.parts.iter().map(|part| part.name.as_str())));
     match failed.is_empty() {
         true => Ok(()),
         false => Err(ToolError::TestsFailed(format!(
@@ -68,7 +68,7 @@ pub fn test_all(names: &[String]) -> Result<()> {
 
 /// Prints the parts of `make test-all`, one a line, the name first.
 pub fn list_parts() -> Result<()> {
-    Tiers::load()?.parts.iter().for_each(|part| println!("{:<12}{}", part.name, part.about));
+    Tiers::load()?.parts.iter().for_each(|part| println!("{:<19}{}", part.name, part.about));
     Ok(())
 }
 
@@ -111,9 +111,16 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
         .into());
     }
     tests.sort_by_key(|(program, path)| id(program, path));
-    let mut tally = Tally::new(&tests);
-    run_each(tests, LIMIT, |program, path, outcome| tally.add(program, &path, &outcome))?;
-    tally.finish()
+    let tally = Mutex::new(Tally::new(&tests));
+    let run = |tests| {
+        run_each(tests, LIMIT, |program, path, outcome| tally.lock().expect(UNPOISONED).add(program, &path, &outcome))
+    };
+    let (waiting, computing) = tests.into_iter().partition(|(program, _)| selection.waiting.contains(&program.name));
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| run(waiting));
+        run(computing).and(waiting.join().expect(UNPOISONED))
+    })?;
+    tally.into_inner().expect(UNPOISONED).finish()
 }
 
 fn id(program: &Program, path: &str) -> String {
