@@ -331,7 +331,7 @@ start_all() {
   if ((${#down[@]} == 0)); then
     say "already running"
     # An earlier start may have been interrupted.
-    if [[ ! -x $(target_folder)/debug/tinykv ]]; then build_client; fi
+    if [[ -e $DATA/run/client-pending ]]; then build_client; fi
     status
     return
   fi
@@ -340,6 +340,7 @@ start_all() {
   bash scripts/build.sh --servers
   find_binaries
   save_settings
+  touch "$DATA/run/client-pending"
   if ((TLS)); then "$binaries/tinykv-ctl" certificates "$DATA/certificates" >/dev/null; fi
   local begin=${EPOCHREALTIME/[.,]/}
   say "starting ${down[*]}"
@@ -359,6 +360,8 @@ build_client() {
   exec 9>&-
   say "the cluster serves clients at $(scheduler_addresses); building the command-line client tinykv"
   bash scripts/build.sh || die "the cluster runs, but tinykv was not built; to try again: make build"
+  rm -f "$DATA/run/client-pending"
+  [[ -n $(running_members) ]] || die "the cluster has stopped; start it with: ${prefix}make cluster"
 }
 
 greet() {

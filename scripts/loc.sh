@@ -10,10 +10,10 @@ lines() {
   git ls-files -z -- "$folder/"{src,tests,benches,examples}"/*.rs" "$folder/build.rs" | { grep -z "$@" || [[ $? == 1 ]]; } | xargs -0 -r cat | wc -l
 }
 
-readonly tests='/tests/\|/tests\.rs$\|/benches/\|^tests/bench/\|_tests\.rs$'
+readonly tests='/tests/\|/tests\.rs$\|/benches/\|^tests/bench/\|^tests/chaos/driver/\|_tests\.rs$'
 printf '%-24s %8s %8s %10s\n' crate code tests generated
 sum_code=0 sum_tests=0 sum_generated=0
-for manifest in */Cargo.toml */*/Cargo.toml lab/design/*/Cargo.toml lab/design/*/*/Cargo.toml; do
+for manifest in */Cargo.toml */*/Cargo.toml tests/chaos/*/Cargo.toml lab/design/*/Cargo.toml lab/design/*/*/Cargo.toml; do
   if [[ ! -f $manifest ]]; then continue; fi # A handout has no design track.
   crate=$(dirname "$manifest")
   generated=$(lines "$crate" '/generated/')

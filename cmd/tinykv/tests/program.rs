@@ -1,4 +1,4 @@
-//! What the program says where there is no cluster. The tests of the server use it with one.
+//! What the program says where there is no cluster. The process tests use it with one.
 
 use std::process::Command;
 

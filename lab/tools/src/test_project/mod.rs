@@ -34,7 +34,7 @@ pub use self::programs::Program;
 use self::{guard::Guard, session::Session};
 pub use self::{
     programs::Runner,
-    runner::{Run, run as run_tests, run_each},
+    runner::{Run, run as run_tests, run_each, run_queues},
     single::Outcome,
 };
 use crate::{

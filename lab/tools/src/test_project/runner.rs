@@ -86,19 +86,30 @@ pub fn run(tests: Vec<(Program, String)>, limit: Duration) -> Result<Run> {
 }
 
 /// Starts the tests in order, and reports each outcome as soon as it is known. `report` may print.
-#[allow(clippy::disallowed_methods, reason = "one result for each test")]
 pub fn run_each(
     tests: Vec<(Program, String)>,
     limit: Duration,
+    report: impl FnMut(&Program, String, Outcome),
+) -> Result<()> {
+    run_queues(vec![tests], limit, report)
+}
+
+/// Like [`run_each`] for several queues at once, each with its own workers.
+#[allow(clippy::disallowed_methods, reason = "one result for each test")]
+pub fn run_queues(
+    queues: Vec<Vec<(Program, String)>>,
+    limit: Duration,
     mut report: impl FnMut(&Program, String, Outcome),
 ) -> Result<()> {
-    let fitting = tests.first().map_or(0, |(program, _)| program.guard.most_parallel());
-    let workers = thread::available_parallelism().map_or(1, usize::from).min(tests.len()).min(fitting);
+    let tests = || queues.iter().flatten();
+    let fitting = tests().next().map_or(0, |(program, _)| program.guard.most_parallel());
+    let workers = thread::available_parallelism().map_or(1, usize::from).min(tests().count()).min(fitting);
     let mut progress = Progress::new("tests finished: ", " so far");
-    let (waiting, (sender, receiver)) = (Mutex::new(tests.into_iter()), channel());
+    let queues = Vec::from_iter(queues.into_iter().map(|tests| Mutex::new(tests.into_iter())));
+    let (sender, receiver) = channel();
     thread::scope(|scope| {
-        for _ in 0..workers {
-            let (waiting, sender) = (&waiting, sender.clone());
+        for waiting in (0..workers).flat_map(|_| &queues) {
+            let sender = sender.clone();
             scope.spawn(move || {
                 #[cfg(feature = "tester")]
                 #[cfg(target_os = "linux")]

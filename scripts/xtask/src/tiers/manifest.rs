@@ -1,6 +1,7 @@
 //! `tests/tiers.toml`: which tests `make test` runs, and the parts of `make test-all`.
 //!
-//! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`. A selector is a prefix of ids.
+//! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`.
+//! A selector is a prefix of ids.
 
 use std::{collections::BTreeMap, fs};
 

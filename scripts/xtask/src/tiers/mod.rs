@@ -8,7 +8,7 @@ mod manifest;
 mod record;
 mod tally;
 
-use std::{env, sync::Mutex, thread, time::Duration};
+use std::{env, time::Duration};
 
 use self::{
     manifest::{Part, Selection, Tiers},
@@ -17,13 +17,12 @@ use self::{
 };
 use crate::{
     error::{Result, ToolError, at},
-    test_project::{Program, Runner, run_each},
+    test_project::{Program, Runner, run_queues},
     tree,
 };
 
 /// A test that runs longer than this hangs. The longest one takes a few minutes.
 const LIMIT: Duration = Duration::from_secs(30 * 60);
-const UNPOISONED: &str = "invariant: reporting an outcome does not panic";
 
 /// Runs the tests of `make test`, or, if `filter` is not empty, the tests of any tier whose ids contain it.
 pub fn test(filter: &str) -> Result<()> {
@@ -111,16 +110,10 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
         .into());
     }
     tests.sort_by_key(|(program, path)| id(program, path));
-    let tally = Mutex::new(Tally::new(&tests));
-    let run = |tests| {
-        run_each(tests, LIMIT, |program, path, outcome| tally.lock().expect(UNPOISONED).add(program, &path, &outcome))
-    };
+    let mut tally = Tally::new(&tests);
     let (waiting, computing) = tests.into_iter().partition(|(program, _)| selection.waiting.contains(&program.name));
-    thread::scope(|scope| {
-        let waiting = scope.spawn(|| run(waiting));
-        run(computing).and(waiting.join().expect(UNPOISONED))
-    })?;
-    tally.into_inner().expect(UNPOISONED).finish()
+    run_queues(vec![waiting, computing], LIMIT, |program, path, outcome| tally.add(program, &path, &outcome))?;
+    tally.finish()
 }
 
 fn id(program: &Program, path: &str) -> String {
