@@ -1,7 +1,8 @@
 //! Makes a part of the tree stand on its own, for a handout: nothing in it may refer to a file that was left out.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
+pub use crate::tree::must_be_empty;
 use crate::{
     error::{Error, Result, at},
     tree,
@@ -9,16 +10,6 @@ use crate::{
 
 /// The manual's index, and the table of contents that is generated from it.
 const INDEXES: [&str; 2] = ["docs/README.md", "docs/SUMMARY.md"];
-
-/// Fails if the directory exists and is not empty.
-pub fn must_be_empty(out: &Path) -> Result<()> {
-    let is_empty = match fs::read_dir(out) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
-        Err(error) => return Err(at(out)(error)),
-    };
-    if is_empty { Ok(()) } else { Err(Error::NotEmpty { path: out.to_owned() }) }
-}
 
 /// Whether `list` names the file: by the end of its path, or by a directory at any depth, which ends in a slash.
 pub fn is_listed(list: &[String], name: &str) -> bool {

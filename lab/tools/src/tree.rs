@@ -137,6 +137,16 @@ pub fn read_if_present(file: &Path) -> Result<Option<Vec<u8>>> {
     }
 }
 
+/// Fails if the directory exists and is not empty.
+pub fn must_be_empty(out: &Path) -> Result<()> {
+    let is_empty = match fs::read_dir(out) {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
+        Err(error) => return Err(at(out)(error)),
+    };
+    if is_empty { Ok(()) } else { Err(Error::NotEmpty { path: out.to_owned() }) }
+}
+
 /// Whether a relative path stays inside its tree.
 pub fn is_inside(name: &str) -> bool {
     Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))

@@ -21,7 +21,6 @@ pub mod workload;
 
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -122,9 +121,7 @@ fn choose(groups: &[Group], project: &str, seed: u64) -> Result<Group> {
 fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
     let (root, copy) = (tree::root(), std::path::absolute(out).map_err(at(out))?);
     let mut group = choose(&catalogue::load(root)?, project, seed)?;
-    if copy.exists() && fs::read_dir(&copy).map_err(at(out))?.next().is_some() {
-        return Err(Error::NotEmpty { path: out.to_owned() });
-    }
+    tree::must_be_empty(out)?;
     let graded = format!("`make test-project{}`", group.project);
     let edited = format!("the bug goes into given code that you have edited; undo the changes that {graded} lists");
     let planted = group.hunt[0].planted(root)?.ok_or(Error::Usage(edited))?;

@@ -1,6 +1,6 @@
 //! Tests of the hunts that compile nothing. `make check-hunts` runs the bugs, and `make check-handouts` the commands.
 
-use std::{os::unix::fs::MetadataExt, time::UNIX_EPOCH};
+use std::{fs, os::unix::fs::MetadataExt, time::UNIX_EPOCH};
 
 use super::{
     catalogue::{Edit, Hunt},
