@@ -52,6 +52,7 @@ pub fn for_each_seed(default: u64, test: impl Fn(u64)) {
         let (start, end) = text.split_once("..").expect("TINYKV_POWER_SEEDS is a range");
         start.parse().unwrap()..end.parse().unwrap()
     });
+    assert!(!seeds.is_empty(), "TINYKV_POWER_SEEDS contains no seed: a range excludes its end");
     let failed: Vec<u64> = seeds.filter(|seed| catch_unwind(AssertUnwindSafe(|| test(*seed))).is_err()).collect();
     assert!(failed.is_empty(), "{} seeds fail: {failed:?}; repeat one with TINYKV_POWER_SEEDS=N..N+1", failed.len());
 }

@@ -33,7 +33,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(name = "sim")]
 struct Arguments {
     /// The seeds to run: one seed, or a range `a..b` that excludes b.
-    #[arg(long, value_parser = parse_seeds, default_value = "0..200")]
+    #[arg(long, value_parser = sim_kit::seeds::parse, default_value = "0..200")]
     seeds: Range<u64>,
     /// Run this seed twice, check that the two traces are identical, and print the result.
     #[arg(long, value_name = "SEED")]
@@ -94,11 +94,6 @@ enum Bug {
     AcceptEveryAppend,
     /// Some AppendEntries messages carry entries that differ from the leader's log.
     CorruptEntries,
-}
-
-fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
-    let Range { start, end } = sim_kit::seeds::parse(text)?;
-    if start > end { Err(format!("the range is reversed; use {end}..{start}")) } else { Ok(start..end) }
 }
 
 fn main() -> ExitCode {
