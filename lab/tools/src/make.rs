@@ -15,7 +15,7 @@ const LANGUAGE: &str = "LANGUAGE";
 /// |---|---|
 /// | `$NAME`, `--option=$NAME` | one argument, with a leading `~/` of the value expanded |
 /// | `$NAME...` | an argument for each word of the value |
-/// | `--flag?NAME`, `--flag?NAME=0`, `--flag?NAME!=0` | the flag, if the value is anything, 0, or not 0 |
+/// | `--flag?NAME`, `--flag?NAME=0` | the flag, if the value is not 0, or is 0 |
 fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'static str)> {
     let help = "--no-hints?HINTS=0 --detail=$DETAIL";
     let release = "--through=$THROUGH --release=$RELEASE";
@@ -24,7 +24,7 @@ fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'stati
         "hint" if is_set("EXERCISE") => ("hint $EXERCISE --step=$STEP".into(), ""),
         "hint" => ("hunt-hint --step=$STEP".into(), ""),
         "hunt" => ("hunt $PROJECT --seed=$SEED --no-hints?HINTS=0 --out=$OUT".into(), "PROJECT=2a OUT=dir"),
-        "test-hunt" => ("test-hunt --seed=$SEED --shrink?SHRINK!=0 --only=$ONLY".into(), ""),
+        "test-hunt" => ("test-hunt --seed=$SEED --shrink?SHRINK --only=$ONLY".into(), ""),
         "upgrade" => (format!("upgrade $WORK {release}"), "WORK=../my-lab"),
         "blank" => (format!("blank --project=$PROJECT --and-later?LATER {help} --out=$OUT"), "PROJECT=3b OUT=dir"),
         "handout" => (format!("handout --track=$TRACK {release} --language=$LANGUAGE {help} --out=$OUT"), "OUT=dir"),
@@ -39,9 +39,9 @@ fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'stati
         "mutants" => ("mutants --of=$OF --quick?QUICK $BUGS...".into(), ""),
         "check-blanks" => ("check-blanks $PROJECTS... --earlier=$EARLIER".into(), ""),
         "check-plain" => ("check-plain $PROJECTS... --mistakes?MISTAKES --quick?QUICK".into(), ""),
-        "check-design" => ("check-design $PROJECTS... --quick?QUICK!=0 --only=$ONLY".into(), ""),
+        "check-design" => ("check-design $PROJECTS... --quick?QUICK --only=$ONLY".into(), ""),
         "check-mutation" => {
-            ("check-mutation $PROJECTS... --quick?QUICK!=0 --full?FULL!=0 --exercises=$ONLY --tests=$TEST".into(), "")
+            ("check-mutation $PROJECTS... --quick?QUICK --full?FULL --exercises=$ONLY --tests=$TEST".into(), "")
         }
         _ => match target.strip_prefix("test-project")? {
             id if is_set("EXERCISE") => (format!("test-exercise {id} $EXERCISE"), ""),
@@ -75,12 +75,12 @@ pub fn arguments(
 /// The arguments for one word of a [`usage`].
 fn expand(word: &str, value_of: impl Fn(&str) -> Option<OsString>) -> Vec<OsString> {
     let Some((prefix, rest)) = word.split_once(['$', '?']) else { return vec![word.into()] };
-    let (name, suffix) = rest.split_at(rest.find(['.', '=', '!']).unwrap_or(rest.len()));
+    let (name, suffix) = rest.split_at(rest.find(['.', '=']).unwrap_or(rest.len()));
     let Some(value) = value_of(name) else { return Vec::new() };
     match suffix {
         "..." => value.to_string_lossy().split_whitespace().map(OsString::from).collect(),
         "=0" if value != "0" => Vec::new(),
-        "!=0" if value == "0" => Vec::new(),
+        "" if word.contains('?') && value == "0" => Vec::new(),
         _ if word.contains('?') => vec![prefix.into()],
         _ => {
             let mut argument = OsString::from(prefix);

@@ -30,6 +30,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("mutants", "OF=storage;QUICK=1;BUGS=a b", "mutants;--of=storage;--quick;a;b"),
     ("check-blanks", "PROJECTS=3a 3b;EARLIER=2b,2c", "check-blanks;3a;3b;--earlier=2b,2c"),
     ("check-plain", "PROJECTS=1;MISTAKES=1;QUICK=1", "check-plain;1;--mistakes;--quick"),
+    ("check-plain", "MISTAKES=0;QUICK=0", "check-plain"),
     ("check-design", "QUICK=1;ONLY=a b|c", "check-design;--quick;--only=a b|c"),
     ("check-mutation", "QUICK=0;FULL=1;ONLY=log::;TEST=t", "check-mutation;--full;--exercises=log::;--tests=t"),
     ("sim", "", "this command does not handle the target sim; run `make sim`"),

@@ -120,6 +120,10 @@ struct Row {
 
 /// Runs the bugs with these names, of one crate or of all; every bug if no name is given.
 pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
+    let packages = ZOOS.map(|zoo| zoo.package);
+    if let Some(unknown) = package.filter(|package| !packages.contains(package)) {
+        return Err(ToolError::Usage(format!("{unknown} has no mutants; choose from: {}", packages.join(", "))).into());
+    }
     let _scratch = crate::tree::Scratch::claim("mutants")?;
     let mut bugs = Vec::new();
     for zoo in ZOOS.iter().filter(|zoo| package.is_none_or(|package| package == zoo.package)) {
@@ -224,6 +228,11 @@ mod tests {
     /// Whether this is the tree of a student, which has no bugs to put back.
     fn is_handout() -> bool {
         !crate::tree::root().join("lab/plain").exists()
+    }
+
+    #[test]
+    fn a_misspelt_crate_is_an_error() {
+        assert!(run(&[], Some("storge"), true).unwrap_err().to_string().contains("storge has no mutants"));
     }
 
     #[test]
