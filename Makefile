@@ -44,6 +44,7 @@ test-crash test-faults soak: export TINYKV_PROGRAMS := $(target)/debug
 bench-%: export TINYKV_PROGRAMS := $(target)/release
 benchmarked := $(if $(filter command line,$(origin TINYKV_PROGRAMS)),setup-cluster,release-programs)
 test-crash test-faults: export TINYKV_STRICT_LIMITS := 1
+test-faults: export PATH := $(TINYKV_PROGRAMS):$(PATH)
 
 # For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)

@@ -91,10 +91,10 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
     let unset = selection.env.clone().into_iter().filter(|(name, _)| env::var_os(name).is_none());
     let mut variables: Vec<(String, String)> = unset.collect();
     if selection.real_programs {
-        variables.push((
-            "TINYKV_PROGRAMS".to_owned(),
-            tree::root().join(tree::target()).join("debug").display().to_string(),
-        ));
+        let directory = tree::root().join(tree::target()).join("debug").display().to_string();
+        // `server::ctl::recover_scheduler` looks for its program on the PATH.
+        variables.push(("PATH".to_owned(), format!("{directory}:{}", env::var("PATH").unwrap_or_default())));
+        variables.push(("TINYKV_PROGRAMS".to_owned(), directory));
     }
     let mut tests = Vec::new();
     for program in programs {
