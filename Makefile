@@ -314,7 +314,8 @@ test-crash: build ## kill and restart real processes under load, and check that 
 test-faults: build ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=15 CASES=20000)
 	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,15) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 \
 	  TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
-	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace -- decoders:: strangers::
+	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace --test={stores,suite,grpc,processes} -- \
+	  decoders:: strangers::
 
 .PHONY: chaos
 chaos: setup-cluster+chaos $(if $(TINYKV_PROGRAMS),,build) ## run real processes under load and faults, check the histories, and write a page (MINUTES=5 SEED=7 ONLY=kill,hung-disk OUT=target/chaos TINYKV_PROGRAMS=dir)
