@@ -38,8 +38,6 @@ one_seed = $(if $(SEED),SEEDS=$(SEED))
 with_default = $(if $(filter file,$(origin $(1))),$(2),$($(1)))
 
 # These compile in target/optimized. Benchmarks run the release programs, and the others those of `make build`.
-# As in scripts/build.sh, the build is not incremental.
-test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
 test-crash test-faults soak: export TINYKV_PROGRAMS := $(target)/debug
 bench-%: export TINYKV_PROGRAMS := $(target)/release
 benchmarked := $(if $(filter command line,$(origin TINYKV_PROGRAMS)),setup-cluster,release-programs)
