@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Run, complaint, report::shortened};
+use super::{Run, complaint, report::shortened, settings};
 use crate::scoring::{Cause, Charge, Class, Score};
 
 /// How many causes with a cost are shown in full. Harmful ones always are.
@@ -93,7 +93,7 @@ impl Uncredited {
             None => format!("{cost} lost in {}:", list(&self.tests)),
         };
         if self.milestone.is_none() && !self.reason.contains("make replay-test") {
-            lines.extend(self.tests.first().map(|name| format!("  rerun: make replay-test TEST={name}")));
+            lines.extend(self.tests.first().map(|name| settings::rerun_line(name)));
         }
         [vec![heading], lines].concat()
     }

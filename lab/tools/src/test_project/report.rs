@@ -163,7 +163,7 @@ fn screen(project: &Project, name: &str, complaint: &Complaint) -> Vec<String> {
     lines.extend(shortened(&complaint.text, SCREEN).iter().map(|line| format!("  {line}")));
     // A verdict of the simulator has this command already, with its seed.
     if !complaint.text.contains("make replay-test") {
-        lines.push(format!("  rerun: make replay-test TEST={name}"));
+        lines.push(settings::rerun_line(name));
     }
     lines
 }

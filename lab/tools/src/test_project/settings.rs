@@ -50,6 +50,17 @@ pub fn are_graded() -> bool {
     are_default() && is_own_program && ["GIVEN", "ONLY", "CALL_TIMEOUT"].into_iter().all(is_unset)
 }
 
+/// The line of a report that reruns a test on the same program and layers.
+pub(super) fn rerun_line(test: &str) -> String {
+    format!("  rerun: make replay-test TEST={test}{}", solution_arguments(|name| env::var(name).unwrap_or_default()))
+}
+
+fn solution_arguments(value_of: impl Fn(&str) -> String) -> String {
+    let defaults = [("PROGRAM", value_of("DEFAULT_PROGRAM")), ("GIVEN", String::new())];
+    let changed = defaults.into_iter().filter(|(name, default)| value_of(name) != *default);
+    changed.map(|(name, _)| format!(" {name}='{}'", value_of(name).replace('\'', r"'\''"))).collect()
+}
+
 fn expected_instead(name: &str, value: &str) -> Option<&'static str> {
     let (is_valid, expected) = match name {
         "DRIVER" => (["sim", "threads"].contains(&value), "sim or threads"),
@@ -69,6 +80,13 @@ fn are_seeds(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rerun_names_the_solution_unless_it_is_the_default() {
+        let with = |set: &[&str]| solution_arguments(|name| if set.contains(&name) { "it's" } else { "" }.to_owned());
+        assert_eq!(with(&["PROGRAM", "GIVEN"]), r" PROGRAM='it'\''s' GIVEN='it'\''s'");
+        assert_eq!([with(&[]), with(&["PROGRAM", "DEFAULT_PROGRAM"])], ["", ""]);
+    }
 
     #[test]
     fn typos_are_rejected_and_valid_values_are_not() {
