@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use crate::process::command;
+use crate::wait::wait_until;
 use crate::{Cluster, TIMEOUT, limits};
 
 /// The tool, without a command. Unless [`limits`] are strict, it retries its requests for [`TIMEOUT`].
@@ -33,4 +34,14 @@ pub fn run(cluster: &Cluster, arguments: &[&str]) -> String {
 pub fn run_json(cluster: &Cluster, arguments: &[&str]) -> serde_json::Value {
     let text = run(cluster, &[&["--json"], arguments].concat());
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {text}"))
+}
+
+/// Creates a keyspace, and waits until it is usable. A creation continues after its command has timed out.
+pub async fn create_keyspace(cluster: &Cluster, name: &str) {
+    wait_until("a keyspace", TIMEOUT, || async {
+        let output = ctl(cluster, &["keyspace", "create", name]);
+        let exists = output.status.success() || String::from_utf8_lossy(&output.stderr).contains("already exists");
+        exists.then_some(()).ok_or_else(|| format!("{output:?}"))
+    })
+    .await;
 }

@@ -83,7 +83,8 @@ async fn an_outage_after_the_first_request_is_reported_and_outlasted() {
         let seen = notes.clone();
         // The server recovers once the user has been told.
         let (destination, _) = serve(move |head| {
-            let is_down = head.starts_with(start) && head.contains("name") && seen.0.lock().unwrap().is_empty();
+            let is_reported = seen.0.lock().unwrap().contains("chain/name");
+            let is_down = head.starts_with(start) && head.contains("name") && !is_reported;
             if is_down { (status, PAGE) } else { (200, EMPTY_LISTING) }
         });
         destination.reach(&work.observer).await.unwrap();

@@ -3,7 +3,7 @@
 use proto::featurepb::StoreReport;
 use proto::metapb::Store;
 use serde_json::{Value, json};
-use test_cluster::ctl::{ctl, run, run_json};
+use test_cluster::ctl::{create_keyspace, ctl, run, run_json};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, ports};
 
@@ -79,11 +79,7 @@ async fn stores_and_schedulers_are_shown_with_their_load_and_version() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_is_found_in_its_region_and_deleted() {
     let cluster = one_store().await;
-    wait_until("a keyspace", TIMEOUT, || async {
-        let output = ctl(&cluster, &["keyspace", "create", "shop"]);
-        if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
-    })
-    .await;
+    create_keyspace(&cluster, "shop").await;
     // Unencoded, the transactional key sorts before its own encoding, and so before the boundary.
     for (keyspace, kind) in [("", &["--txn"][..]), ("shop", &["--txn"]), ("shop", &[])] {
         let region = |command, key| [&["--keyspace", keyspace, "region", command, key][..], kind].concat();
@@ -146,8 +142,9 @@ async fn a_limited_certificate_inspects_exports_and_backs_up_its_own_keyspace_on
         let output = cluster.ctl(&arguments, &cluster.certificates, certificate);
         serde_json::from_slice::<Value>(&output.stdout).map_err(|_| format!("{line}: {output:?}"))
     };
-    for line in ["keyspace create shop", "keyspace create bank"] {
-        wait_until(line, TIMEOUT, || async { call("operator", line) }).await;
+    for name in ["shop", "bank"] {
+        let keyspace = |verb| call("operator", &format!("keyspace {verb} {name}"));
+        wait_until(name, TIMEOUT, || async { keyspace("create").or_else(|_| keyspace("show")) }).await;
     }
     security::make::make_for_keyspaces(&cluster.certificates, &["shop"], 30).expect("issue a certificate");
     let limited = |line: &str| call("keyspace-shop", line);

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use test_cluster::ctl::{ctl, run};
+use test_cluster::ctl::{create_keyspace, run};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options};
 use tikv_client::RawClient;
@@ -47,11 +47,7 @@ pub async fn wait_until_empty(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_and_deleted_data_frees_its_space() {
     let mut cluster = Cluster::start_with(Options::default().store_config(CONFIG)).await;
-    wait_until("a keyspace", BOUND, || async {
-        let output = ctl(&cluster, &["keyspace", "create", "cache"]);
-        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
-    })
-    .await;
+    create_keyspace(&cluster, "cache").await;
     let client = cluster.raw_client().await;
     run(&cluster, &["--keyspace", "cache", "raw", "put", "kept", "value"]);
     run(&cluster, &["--keyspace", "cache", "raw", "put", "expiring", "value", "--ttl", "1"]);

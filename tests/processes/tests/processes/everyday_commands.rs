@@ -61,7 +61,7 @@ async fn a_range_deletion_removes_only_its_selection_and_keeps_the_history() {
     let cluster = one_store(1).await;
     let piped = |line: &str, input: &str| tinykv(cluster.scheduler_addr(), &words(line), input);
     let tool = |line: &str| piped(line, "");
-    run(&cluster, &["keyspace", "create", "shop"]);
+    test_cluster::ctl::create_keyspace(&cluster, "shop").await;
     run(&cluster, &["region", "split", "--txn", "user/1500"]);
     // More than two batches, and a neighbour on each side.
     let keys = (0..2500).map(|number| format!("user/{number:04}")).chain(["user".to_owned(), "user0".to_owned()]);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest, RawDeleteRequest, RawGetRequest, RawPutRequest};
 use proto::tikvpb::{BatchCommandsRequest, batch_commands_request, batch_commands_response};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use test_cluster::ctl::run;
+use test_cluster::ctl::{create_keyspace, run};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 
@@ -91,11 +91,7 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
     let mut cluster = Cluster::start_with(Options::default().stable_leaders().store_config(store_config)).await;
     assert_eq!(put(&cluster, b"full/kept").await, Ok(None));
     assert_eq!(put(&cluster, b"full/removed").await, Ok(None));
-    wait_until("a keyspace", TIMEOUT, || async {
-        let output = test_cluster::ctl::ctl(&cluster, &["keyspace", "create", "shop"]);
-        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
-    })
-    .await;
+    create_keyspace(&cluster, "shop").await;
     run(&cluster, &["--keyspace", "shop", "txn", "put", "a", "old"]);
     run(&cluster, &["--keyspace", "shop", "raw", "put", "a", "old"]);
     run(&cluster, &["txn", "put", "abandoned", "old"]);

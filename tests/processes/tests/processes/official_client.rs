@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use test_cluster::ctl::run;
+use test_cluster::ctl::create_keyspace;
 use test_cluster::limits::{retry_if_relaxed, strict_bound};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, TIMEOUT, clients, ports};
@@ -260,7 +260,7 @@ async fn keyspaces(cluster: &Cluster) {
     };
     let refused = connect("missing").await.err().expect("an unknown keyspace");
     assert!(refused.to_string().contains("does not exist"), "{refused}");
-    run(cluster, &["keyspace", "create", "app"]);
+    create_keyspace(cluster, "app").await;
     let (inside, outside) = (connect("app").await.expect("connect"), cluster.raw_client().await);
     inside.put(key("shared"), b"inside".to_vec()).await.expect("put");
     assert_eq!(outside.get(key("shared")).await.expect("get"), None);
