@@ -89,7 +89,11 @@ pub(crate) fn design_argument(release: usize) -> String {
 pub(crate) fn quoted(path: &Path) -> String {
     let path = path.to_string_lossy();
     let is_plain = path.chars().all(|it| it.is_ascii_alphanumeric() || "-_./".contains(it));
-    if is_plain { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    if is_plain { path.into_owned() } else { single_quoted(&path) }
+}
+
+pub(crate) fn single_quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

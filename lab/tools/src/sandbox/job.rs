@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{Sandbox, limits, why_compilation_ended};
 use crate::{
     error::{Error, Result, at},
+    release::single_quoted,
     test_project::single,
     tree,
 };
@@ -166,8 +167,7 @@ impl Job {
     pub fn shell_command(&self) -> String {
         let command = self.command();
         let words = [command.get_program()].into_iter().chain(command.get_args());
-        words
-            .fold("exec".to_owned(), |line, word| format!("{line} '{}'", word.to_string_lossy().replace('\'', r"'\''")))
+        words.fold("exec".to_owned(), |line, word| format!("{line} {}", single_quoted(&word.to_string_lossy())))
     }
 
     /// Runs it without input. If it fails, the inner error has the reason and its output. The outer one is the

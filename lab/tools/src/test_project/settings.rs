@@ -8,6 +8,7 @@ use std::env;
 use crate::{
     error::{Error, Result},
     labs::Project,
+    release::single_quoted,
 };
 
 /// Fails if one of the variables has a value that no test accepts.
@@ -58,7 +59,7 @@ pub(super) fn rerun_line(test: &str) -> String {
 fn solution_arguments(value_of: impl Fn(&str) -> String) -> String {
     let defaults = [("PROGRAM", value_of("DEFAULT_PROGRAM")), ("GIVEN", String::new())];
     let changed = defaults.into_iter().filter(|(name, default)| value_of(name) != *default);
-    changed.map(|(name, _)| format!(" {name}='{}'", value_of(name).replace('\'', r"'\''"))).collect()
+    changed.map(|(name, _)| format!(" {name}={}", single_quoted(&value_of(name)))).collect()
 }
 
 fn expected_instead(name: &str, value: &str) -> Option<&'static str> {

@@ -19,6 +19,7 @@ use crate::{
     error::{Error, Result, at},
     handout::workflow,
     labs::Project,
+    release::single_quoted,
     snapshot::Snapshot,
     subset, tree,
 };
@@ -114,7 +115,7 @@ fn filled(template: &str, language: &Language, platform: &str) -> String {
 fn make_command(words: &[String]) -> String {
     let quoted = |word: &String| {
         let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_./{}".contains(it));
-        if is_plain { word.clone() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+        if is_plain { word.clone() } else { single_quoted(word) }
     };
     let command = words.iter().map(quoted).collect::<Vec<_>>().join(" ");
     command.replace('$', "$$").replace('#', r"\#").replace("{out}", "$(out)").replace("{project}", "$(1)")
