@@ -16,7 +16,9 @@ const HISTORIES_PER_SEED: u64 = 20;
 pub fn seeds() -> Range<u64> {
     let Ok(text) = std::env::var("SEEDS") else { return 0..10 };
     let number = |text: &str| text.parse::<u64>().expect("SEEDS is a number or a range, such as 0..50");
-    text.split_once("..").map_or_else(|| number(&text)..number(&text) + 1, |(first, end)| number(first)..number(end))
+    let Some((first, end)) = text.split_once("..") else { return number(&text)..number(&text) + 1 };
+    assert!(number(first) < number(end), "SEEDS={text} has no seed; the end of a range such as 0..50 is excluded");
+    number(first)..number(end)
 }
 
 /// A linear congruential generator.
