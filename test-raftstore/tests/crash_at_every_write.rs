@@ -75,7 +75,7 @@ fn a_write_that_is_not_synced_is_noticed() {
         ("split", Mark::only(Row::Split), "R-OWN-DISK"),
         ("assignment", Mark::only(Row::ChangeOfMembers), "S-EPOCH"),
         ("add-peer", Mark::only(Row::ChangeOfMembers), "S-EPOCH"),
-        ("remove-peer", Mark::first(Row::EndOfPeer), "R-PROMISE"),
+        ("remove-peer", Mark::first(Row::EndOfPeer), "S-TOMB"),
         ("missed-removal", Mark::first(Row::EndOfPeer), "S-TOMB"),
         ("bootstrap", Mark::first(Row::Identity), "RESTART"),
         ("bootstrap", Mark::only(Row::FirstPeer), "R-OWN-DISK"),
