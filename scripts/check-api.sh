@@ -123,7 +123,9 @@ findings() {
   for old in "$CACHE/$release"/*.json; do
     library=$(basename "$old" .json)
     if [[ -f $CACHE/current/$library.json ]]; then
-      compare "$old" "$CACHE/current/$library.json" | sed "s|^|$release $library |"
+      # Only a struct's first private field breaks a caller, so all of them are one finding.
+      compare "$old" "$CACHE/current/$library.json" |
+        sed -E -e 's/(adds_private_field:) field ([^.]+)\..*/\1 struct \2/' -e "s|^|$release $library |"
     else
       echo "$release $library library_missing: $library"
     fi
