@@ -148,7 +148,7 @@ pub async fn start<E: Engine>(
     let timestamps = Arc::new(FallbackClock::new(&scheduler));
     let client = client::Client::with_scheduler(scheduler.clone(), ports.security().clone(), STEP_TIMEOUT);
     let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone());
-    let service = service.with_client(client.clone()).with_store_id(ident.store_id);
+    let service = service.with_client(client.tolerating_slow_disks()).with_store_id(ident.store_id);
     let collector = Collector {
         store: service.transactions().store().clone(),
         router: router.clone(),

@@ -4,6 +4,7 @@ mod clocks;
 mod keyspaces;
 mod limited;
 mod recovered;
+mod slow_disks;
 mod start_up;
 
 use std::path::Path;
@@ -24,6 +25,7 @@ use security::{Security, Settings, make};
 use slog::Logger;
 use storage::MemEngine;
 use storage::codec::encode_bytes;
+use storage::engine::mem::MemFaults;
 use tempfile::TempDir;
 use tonic::transport::Channel;
 
@@ -65,6 +67,7 @@ struct Cluster {
     directory: TempDir,
     scheduler: String,
     stores: Vec<Node>,
+    kv_faults: Vec<MemFaults>,
     /// With the operator's certificate, in API V1.
     admin: Client,
 }
@@ -85,13 +88,14 @@ impl Cluster {
         };
         let never = std::future::pending();
         tokio::spawn(scheduler::shell::serve(MemEngine::new(), options, listener, log(), |_| Ok(()), never));
-        let stores = join_all((0..3).map(|number| Self::start_store(path, number, &address))).await;
+        let started = join_all((0..3).map(|number| Self::start_store(path, number, &address))).await;
+        let (stores, kv_faults) = started.into_iter().unzip();
         let endpoints = Endpoints::new(vec![address.clone()], security(path, "operator"));
         let admin = Client::connect_with(endpoints, PATIENCE, log()).await.unwrap();
-        Self { directory, scheduler: address, stores, admin }
+        Self { directory, scheduler: address, stores, kv_faults, admin }
     }
 
-    async fn start_store(directory: &Path, number: usize, scheduler: &str) -> Node {
+    async fn start_store(directory: &Path, number: usize, scheduler: &str) -> (Node, MemFaults) {
         let mut config = Config::default();
         (config.server.addr, config.server.status_addr) = ("127.0.0.1:0".to_owned(), "127.0.0.1:0".to_owned());
         (config.storage.data_dir, config.storage.reserve_space) = (directory.join(number.to_string()), ByteSize(0));
@@ -103,7 +107,9 @@ impl Cluster {
         let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
         let ident = replicated::identity(&engines, &scheduler, &log()).await.unwrap();
         let membership = Membership { ident, scheduler, scheduler_away: false };
-        replicated::start(ports, engines, membership, Vec::new(), &config.into(), &log(), || Ok(())).await.unwrap()
+        let kv_faults = engines.kv.faults();
+        let node = replicated::start(ports, engines, membership, Vec::new(), &config.into(), &log(), || Ok(())).await;
+        (node.unwrap(), kv_faults)
     }
 
     async fn stop(self) {
