@@ -34,7 +34,7 @@ fn usage() -> ExitCode {
 
 fn parse_range(text: &str) -> Option<Range<u64>> {
     let (first, end) = text.split_once("..")?;
-    Some(first.parse().ok()?..end.parse().ok()?).filter(|range| range.start <= range.end)
+    Some(first.parse().ok()?..end.parse().ok()?).filter(|range| range.start < range.end)
 }
 
 fn run_many(range: Range<u64>) -> ExitCode {
