@@ -80,5 +80,14 @@ users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut 
 [[ $users == "rustflags librocksdb-sys" ]] || die "only librocksdb-sys may use the patched crate rustflags, but cargo lists: $users"
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(test|test-util),' <<<"$features"; then die "the programs must not be built with the test features listed above"; fi
+# `cargo install` alone resolves without dev-dependencies, and then fails on a feature that names one.
+cargo metadata --no-deps --format-version 1 | python3 -c '
+import json, sys
+for package in json.load(sys.stdin)["packages"]:
+    resolved = {it["rename"] or it["name"] for it in package["dependencies"] if it["kind"] != "dev"}
+    for feature in sum(package["features"].values(), []):
+        if "/" in feature and feature.split("/")[0].rstrip("?") not in resolved:
+            sys.exit(package["name"] + ": " + feature)
+' || die "the feature above names a dev-dependency, which breaks cargo install; enable it under [dev-dependencies]"
 keep_crates quick lint
 scripts/lint-languages.sh
