@@ -455,7 +455,7 @@ setup-%:
 	@bash scripts/setup.sh $(subst +, ,$(filter-out rust,$*))
 
 .PHONY: lint
-lint: setup-rocksdb+raft-peer ## check formatting, lints, documentation, generated code and dependencies
+lint: setup-rocksdb+raft-peer+python ## check formatting, lints, documentation, generated code and dependencies
 	@bash scripts/lint.sh
 
 .PHONY: fmt
