@@ -146,13 +146,14 @@ pub async fn start<E: Engine>(
     let service = TikvService::new(raw, answers, inbox, concurrency, metrics.clone(), servers_stop.clone());
     let (waits, bell) = deadlocks::lock_waits();
     let timestamps = Arc::new(FallbackClock::new(&scheduler));
-    let client = client::Client::with_scheduler(scheduler.clone(), ports.security().clone(), STEP_TIMEOUT);
+    let client = client::Client::with_scheduler(scheduler.clone(), ports.security().clone(), STEP_TIMEOUT)
+        .tolerating_slow_disks();
     let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone());
-    let service = service.with_client(client.tolerating_slow_disks()).with_store_id(ident.store_id);
+    let service = service.with_client(client.clone()).with_store_id(ident.store_id);
     let collector = Collector {
         store: service.transactions().store().clone(),
         router: router.clone(),
-        client: client.tolerating_slow_disks(),
+        client,
         time,
         engine: extras.iter().find(|(name, _)| *name == "kv").map(|(_, engine)| engine.clone()),
         config: config.gc.clone(),
