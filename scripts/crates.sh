@@ -1,16 +1,15 @@
-# Crates of others are compiled once per machine: what a build has made of them is kept beside RocksDB's library, and a clone that has built
-# nothing yet begins with it. To be sourced, not run, after lib.sh.
+# The cache of compiled dependencies, with which a new clone starts. Source this file after lib.sh.
 #
-# cargo decides by its own fingerprints whether it can use what it finds; nothing here can make it use something else. Crates of the tree itself
-# are never kept: cargo knows those of two clones apart by their place in the tree alone.
+# Cargo's fingerprints decide which cached units a build can use, so the cache outlives a change of the manifests.
+# The tree's own packages are never cached: cargo identifies them by relative path, and would confuse two clones.
 # shellcheck shell=bash
 
-# The folder for this set of crates, compiler and profile.
+# The cache's directory for this compiler and its settings.
 crates_folder() {
   local key
   key=$({
     rustc -vV
-    cat Cargo.lock Cargo.toml .cargo/config.toml scripts/crates.sh
+    cat .cargo/config.toml scripts/crates.sh
     printf '%s' "${RUSTFLAGS:-}"
   } | sha256sum)
   printf '%s/tinykv/crates-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "${key:0:16}"
@@ -30,28 +29,46 @@ take_crates() (
   kept=$cache/$1 target=$(target_folder)/${1%-unoptimized}
   lock_crates "$cache"
   if [[ -d $target/.fingerprint || ! -d $kept ]]; then exit 0; fi
+  rm -rf "$target/.fingerprint.copying"
   mkdir -p "$target"
-  cp -a --reflink=auto "$kept"/{.fingerprint,build,deps} "$target"
+  # The fingerprints appear last, so cargo never trusts the files of an interrupted copy.
+  cp -a --reflink=auto "$kept"/{build,deps} "$target"
+  cp -a --reflink=auto "$kept/.fingerprint" "$target/.fingerprint.copying"
+  mv -T "$target/.fingerprint.copying" "$target/.fingerprint"
 )
 
-# Caches the dependencies in a profile's directory, once for each purpose, and removes the caches of other versions.
+# Prints the entries of a profile's directory that belong to third-party packages of the lock files. A fingerprint's
+# name is PACKAGE-HASH, and the unit's other entries have the same hash.
+#   dependency_entries DIRECTORY LOCK_FILE ...
+dependency_entries() {
+  (cd "$1" && find .fingerprint build deps -mindepth 1 -maxdepth 1) | awk -F '"' '
+    !is_entry && /^name = / { name = $2; listed[name]++ }
+    !is_entry && /^source = / { downloaded[name]++ }
+    !is_entry { next }
+    { hash = $0; sub(/.*-/, "", hash); sub(/\..*/, "", hash); name = $0; sub(/-[^-]*$/, "", name) }
+    sub(/^\.fingerprint\//, "", name) && name in downloaded && downloaded[name] == listed[name] { wanted[hash] }
+    hash in wanted' "${@:2}" is_entry=1 -
+}
+
+# Caches the dependencies in a profile's directory, once for each purpose and version of the manifests. Removes the
+# caches of other compilers.
 #   keep_crates debug|debug-unoptimized|quick PURPOSE
 keep_crates() (
-  cache=$(crates_folder) purpose=$2 own=()
-  kept=$cache/$1 target=$(target_folder)/${1%-unoptimized}
+  shopt -s nullglob
+  locks=(Cargo.lock {lab/design,tests}/*/Cargo.lock)
+  cache=$(crates_folder) manifests=$(cat Cargo.toml "${locks[@]}" | sha256sum | cut -c1-16)
+  kept=$cache/$1 target=$(target_folder)/${1%-unoptimized} stamp=$cache/for-$2-$manifests
   lock_crates "$cache"
-  if [[ -f $cache/for-$purpose ]]; then exit 0; fi
-  # Folders are named after packages, files after libraries and programs.
-  while IFS= read -r name; do
-    own+=(--exclude="./*/$name-*" --exclude="./deps/${name//-/_}-*" --exclude="./deps/lib${name//-/_}-*")
-  done < <(cargo metadata --format-version 1 --no-deps | grep -oE '"name":"[^"]*","(version|src_path)"' | cut -d'"' -f4 | sort -u)
+  if [[ -f $stamp ]]; then exit 0; fi
   find "$(dirname "$cache")" -maxdepth 1 -name 'crates-*' ! -name "$(basename "$cache")" -exec rm -rf {} +
-  rm -rf "$kept.making"
-  mkdir -p "$kept.making"
-  # The patterns must not match inside other packages' directories: every build script has the same name. The posix format
-  # keeps the fractions of seconds that cargo compares.
-  tar -C "$target" --format=posix --no-wildcards-match-slash "${own[@]}" -cf - ./.fingerprint ./build ./deps | tar -C "$kept.making" -xf -
-  rm -rf "$kept"
+  rm -rf "$kept".{making,old}
+  mkdir -p "$kept.making"/{.fingerprint,build,deps}
+  # The posix format keeps the fractions of seconds that cargo compares.
+  dependency_entries "$target" "${locks[@]}" | tar -C "$target" --format=posix -cf - -T - | tar -C "$kept.making" -xf -
+  find "$cache" -maxdepth 1 -name 'for-*' ! -name "*-$manifests" -delete
+  # An interrupted removal must not leave a part of the cache under its name.
+  if [[ -d $kept ]]; then mv -T "$kept" "$kept.old"; fi
   mv -T "$kept.making" "$kept"
-  touch "$cache/for-$purpose"
+  rm -rf "$kept.old"
+  touch "$stamp"
 )

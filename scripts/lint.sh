@@ -30,11 +30,11 @@ done
 say "lints"
 # The profile and the features of `make test`, whose macros and build scripts are then reused.
 with_progress linting cargo clippy --profile quick --workspace --features xtask/upkeep --all-targets -- -D warnings
-# These share a target directory, so that they compile the `raft` crate as seldom as possible.
+# In the same target directory, these workspaces share their dependencies with it, and keep_crates caches them.
 for folder in lab/design/{mixed,tester} tests/raft-peer; do
   if [[ -d $folder ]]; then
     with_progress linting cargo clippy --profile quick --manifest-path "$folder/Cargo.toml" --all-targets \
-      --target-dir "$(target_folder)/raft-peers" -- -D warnings
+      --target-dir "$(target_folder)" -- -D warnings
   fi
 done
 say "documentation"
