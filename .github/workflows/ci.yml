@@ -1,5 +1,4 @@
-# Runs what every change has to pass. The library that .ci/run keeps in ~/.cache/tinykv is RocksDB's C++, and changes when its version,
-# the compiler or the flags do.
+# Runs what every change has to pass. ~/.cache/tinykv has the compiled dependencies, RocksDB and the linters.
 name: CI
 
 on:
@@ -17,14 +16,18 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90 # Only a run that passes fills the cache, so a run without it must have time to finish.
     steps:
       - uses: actions/checkout@v4
+      # A cache is saved only under a new key, so the key names all that its contents depend on.
+      - run: mkdir target && rustc -vV >target/compiler
       - uses: actions/cache@v4
         with:
           path: |
             ~/.cache/tinykv
             ~/.cargo/registry
-          key: rocksdb-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'storage/rocksdb-library/**') }}
+          key: >-
+            rocksdb-${{ runner.os }}-${{ hashFiles('target/compiler', '**/Cargo.lock', 'Cargo.toml', '.cargo/config.toml',
+            'scripts/crates.sh', 'scripts/linters/*', 'storage/rocksdb-library/**') }}
           restore-keys: rocksdb-${{ runner.os }}-
       - run: bash .ci/run

@@ -39,7 +39,7 @@ jobs:
           path: |
             ~/.cache/tinykv
             ~/.cargo/registry
-          key: rocksdb-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'storage/rocksdb-library/**') }}
+          key: rocksdb-${{ runner.os }}-newest # No cache has this key, so the next line selects the newest of ci.yml.
           restore-keys: rocksdb-${{ runner.os }}-
       # Ubuntu keeps users from making the namespaces in which submissions are graded.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
