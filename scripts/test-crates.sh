@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-root=$PWD scratch=$(mktemp -d)
+root=$PWD scratch=$(mktemp -d) purpose=build
 trap 'rm -rf "$scratch"' EXIT
 export PATH="$HOME/.cargo/bin:$PATH" XDG_CACHE_HOME="$scratch/my cache" CARGO_TERM_COLOR=never
 unset CARGO_TARGET_DIR
@@ -35,7 +35,7 @@ clone() {
 }
 
 build() {
-  bash -euo pipefail -c '. scripts/lib.sh; . scripts/crates.sh; take_crates debug; cargo build; keep_crates debug debug'
+  bash -euo pipefail -c ". scripts/lib.sh; . scripts/crates.sh; take_crates debug; cargo $purpose; keep_crates debug $purpose"
 }
 
 #   compiles PACKAGE ...
@@ -70,10 +70,31 @@ compiles renamed
 clone fifth app one
 compiles app
 
+say "a patch that has left the tree is not cached"
+for name in unpatched patched; do
+  clone "$name" app one
+  package patch one
+  printf '[patch.crates-io]\none.path = "patch"\n' >>Cargo.toml
+  compiles app one
+  clone "$name" "$name" one
+  compiles "$name"
+done
+
+say "a clone that has only checked its code does not displace the libraries for good"
+clone built app one
+compiles app
+clone checked app one
+cargo check --quiet
+purpose=check compiles
+clone refilling app one
+compiles app one
+clone refilled app one
+compiles app
+
 say "a build after an interrupted copy succeeds"
 mkdir "$scratch/mocks"
 printf '#!/bin/sh\n%s "$@"\ntruncate -s 1 target/debug/deps/lib*\nexit 130\n' "$(type -P cp)" >"$scratch/mocks/cp"
 chmod +x "$scratch/mocks/cp"
-clone sixth app one
+clone interrupted app one
 if PATH=$scratch/mocks:$PATH build; then die "the copy was not interrupted"; fi
 compiles app
