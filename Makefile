@@ -5,6 +5,9 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := overview
 export PATH := $(HOME)/.cargo/bin:$(PATH)
+ifdef CARGO_PROFILE_QUICK_DEBUG # its released name
+export CARGO_PROFILE_DEV_DEBUG ?= $(CARGO_PROFILE_QUICK_DEBUG)
+endif
 # The targets work on clusters of their own, not on the one that the user's tools are set up for.
 unexport TINYKV_SCHEDULER TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
 
@@ -19,12 +22,14 @@ FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: sch
 absolute = $(if $(filter /%,$(firstword $(1))),,$(CURDIR)/)$(1)
 target := $(call absolute,$(or $(CARGO_TARGET_DIR),target))
 # The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
-xtask := cargo run -q --profile quick -p xtask --
-grader := cargo run -q --profile quick -p xtask --features lab-tools/archives --
-simulator := cargo run -p test-raftstore --bin sim --
-process_tests := cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
+xtask := cargo run -q -p xtask --
+grader := cargo run -q -p xtask --features lab-tools/archives --
+simulator := cargo run --profile optimized -p test-raftstore --bin sim --
+model_checker := cargo run --profile optimized -p test-raft --bin check-raft --
+process_tests := cargo test --profile optimized --workspace --test processes -- \
+  --include-ignored --nocapture --test-threads 1
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/debug/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(strip $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name))))
@@ -37,19 +42,16 @@ one_seed = $(if $(SEED),SEEDS=$(SEED))
 # The value of a variable, with another default than the one above.
 with_default = $(if $(filter file,$(origin $(1))),$(2),$($(1)))
 
-# These compile in target/optimized. Benchmarks run the release programs, and the others those of `make build`.
-test-crash test-faults soak: export TINYKV_PROGRAMS := $(target)/debug
-bench-%: export TINYKV_PROGRAMS := $(target)/release
+# Benchmarks and long fault tests run the release programs. Their drivers compile in target/optimized.
+bench-% test-crash test-faults soak: export TINYKV_PROGRAMS := $(target)/release
 benchmarked := $(if $(filter command line,$(origin TINYKV_PROGRAMS)),setup-cluster,release-programs)
 test-crash test-faults: export TINYKV_STRICT_LIMITS := 1
 test-faults: export PATH := $(TINYKV_PROGRAMS):$(PATH)
+# An incremental build inlines less, which would slow a driver by a few percent.
+bench-%: export CARGO_INCREMENTAL := 0
 
-# For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)
 $(if $(filter bench-% soak,$(MAKECMDGOALS)),$(error benchmarks need an optimised build: omit OPTIMIZE=0))
-cluster build shell: export TINYKV_UNOPTIMIZED := 1
-cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
-cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false
 endif
 
 main_targets := cluster shell stop book progress watch submission test-project% hint replay-test playground handout \
@@ -70,7 +72,7 @@ help: ## list all targets and their variables
 #### Run a cluster
 
 .PHONY: cluster
-cluster: ## install dependencies, build, and start a local cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=0 builds faster but runs slower)
+cluster: ## install dependencies, build, and start a local cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=1 runs the release programs)
 	@bash scripts/cluster.sh start
 
 .PHONY: status
@@ -78,8 +80,9 @@ status: ## show the processes of the local cluster (DATA=.cluster)
 	@bash scripts/cluster.sh status
 
 .PHONY: shell
+shell: export OPTIMIZE ?= $(if $(shell grep -sx OPTIMIZE=1 "$(or $(DATA),.cluster)/cluster.env"),1,0)
 shell: build ## open an interactive shell on a running cluster (PD_PORT=2379)
-	@"$(target)/debug/tinykv" --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
+	@"$(target)/$(if $(filter 1,$(OPTIMIZE)),release,debug)/tinykv" --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
 
 .PHONY: sql
 sql: ## start a TinySQL or TiDB 4.0 server on the cluster, and open a SQL prompt (SQL_SERVER=path SQL_PORT=4000)
@@ -94,7 +97,7 @@ clean-data: ## delete the data of a stopped local cluster (DATA=.cluster)
 	@bash scripts/cluster.sh clean-data
 
 .PHONY: build
-build: setup-cluster ## compile the four programs into target/debug
+build: setup-cluster ## compile the four programs into target/debug (OPTIMIZE=1 for target/release)
 	@bash scripts/build.sh
 
 .PHONY: install
@@ -173,7 +176,7 @@ replay-test: setup-rust ## rerun one graded test with a given seed, and show all
 
 .PHONY: check-contract
 check-contract: setup-rust ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
-	@cargo run -q -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
+	@cargo run -q --profile optimized -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
 
 .PHONY: playground
 playground: setup-rust ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
@@ -218,7 +221,7 @@ autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-ra
 #### Test
 
 .PHONY: test
-test: setup-rocksdb+fixtures+python ## run the unit tests, a few seeds of each simulation, and the core process tests (TEST=raftstore/stores::split)
+test: setup-rocksdb+fixtures+python ## run the quick tests: the store's, the guided track's graded ones, and clusters of real processes (TEST=raftstore/stores::split)
 	@bash scripts/test.sh "$${TEST:-}"
 
 .PHONY: test-all
@@ -279,44 +282,44 @@ replay-txn: setup-rust ## replay one seed of the transaction simulation, and che
 
 .PHONY: crash-points
 crash-points: setup-rust ## crash simulated stores at every disk write (SCENARIO=split), replay one crash (AT=split:1:17-after), or list the writes (AT=split:1)
-	cargo test -q -p test-raftstore --test crash_at_every_write a_crash -- --nocapture
+	cargo test -q --profile optimized -p test-raftstore --test crash_at_every_write a_crash -- --include-ignored --nocapture
 
 .PHONY: sim-raft
 sim-raft: setup-rust ## simulate Raft groups under faults (SEEDS=0..5000), or replay one seed step by step (REPLAY=7)
-	cargo run -p test-raft --bin sim-raft -- \
+	cargo run --profile optimized -p test-raft --bin sim-raft -- \
 	  $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(call with_default,SEEDS,0..5000))
 
 .PHONY: check-raft
 check-raft: setup-rust ## model-check a three-node Raft group: explore every order of events, within bounds
-	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 4 --states 1000000
-	cargo run -p test-raft --bin check-raft -- --crashes 0 --in-flight 3
-	cargo run -p test-raft --bin check-raft -- --terms 2 --crashes 0 --in-flight 3 --slow-writes 1
-	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --slow-writes 1 --proposals 0
-	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --changes 1 --states 1000000
-	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --reads 1 --states 1000000
-	cargo run -p test-raft --bin check-raft
+	$(model_checker) --terms 2 --in-flight 4 --states 1000000
+	$(model_checker) --crashes 0 --in-flight 3
+	$(model_checker) --terms 2 --crashes 0 --in-flight 3 --slow-writes 1
+	$(model_checker) --terms 2 --in-flight 3 --slow-writes 1 --proposals 0
+	$(model_checker) --terms 2 --in-flight 3 --changes 1 --states 1000000
+	$(model_checker) --terms 2 --in-flight 3 --reads 1 --states 1000000
+	$(model_checker)
 
 .PHONY: interop
 interop: setup-raft-peer ## simulate groups that mix raft-core and `raft` crate nodes, under faults (SEEDS=0..200)
-	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --seeds $(SEEDS)
+	cargo run --profile optimized --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --seeds $(SEEDS)
 
 .PHONY: interop-replay
 interop-replay: setup-raft-peer ## replay one seed of a mixed group, and print every event (SEED=7)
-	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(required_seed)
+	cargo run --profile optimized --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(required_seed)
 
 .PHONY: test-crash
-test-crash: build ## kill and restart real processes under load, and check that no acknowledged write is lost (ROUNDS=20)
+test-crash: $(benchmarked) ## kill and restart real processes under load, and check that no acknowledged write is lost (ROUNDS=20)
 	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) $(process_tests) crash:: bank::
 
 .PHONY: test-faults
-test-faults: build ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=15 CASES=20000)
+test-faults: $(benchmarked) ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=15 CASES=20000)
 	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,15) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 \
 	  TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace --test={stores,suite,grpc,processes} -- \
-	  decoders:: strangers::
+	  --include-ignored decoders:: strangers::
 
 .PHONY: chaos
-chaos: setup-cluster+chaos $(if $(TINYKV_PROGRAMS),,build) ## run real processes under load and faults, check the histories, and write a page (MINUTES=5 SEED=7 ONLY=kill,hung-disk OUT=target/chaos TINYKV_PROGRAMS=dir)
+chaos: setup-cluster+chaos ## run real processes under load and faults, check the histories, and write a page (MINUTES=5 SEED=7 ONLY=kill,hung-disk OUT=target/chaos TINYKV_PROGRAMS=dir)
 	$(call takes,MINUTES SEED ONLY OUT TINYKV_PROGRAMS TINYKV_KEEP OPTIMIZE)
 	@exec bash scripts/chaos.sh
 
@@ -372,7 +375,7 @@ bench = $(foreach name,OUT BASELINE TINYKV_PROGRAMS,$(if $($(name)),$(name)="$(c
 
 .PHONY: release-programs
 release-programs: setup-cluster
-	cargo build --release -p server -p scheduler -p tinykv-ctl -p tinykv
+	@OPTIMIZE=1 bash scripts/build.sh
 
 .PHONY: bench-etcd
 bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir BASELINE=dir; OUT=dir for etcd.json)
@@ -442,7 +445,7 @@ bench-languages: ## time the design tests on the reference solutions in Rust, Go
 	@bash lab/design/tester/bench.sh
 
 .PHONY: soak
-soak: build ## measure the memory use of stores, idle and under load (SECONDS=600 OUT=dir)
+soak: $(benchmarked) ## measure the memory use of stores, idle and under load (SECONDS=600 OUT=dir)
 	$(bench) soak
 
 #### Develop

@@ -6,22 +6,20 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 # shellcheck source=scripts/progress.sh
 source scripts/progress.sh
-# shellcheck source=scripts/crates.sh
-source scripts/crates.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
 
+export OPTIMIZE=${OPTIMIZE:-1}
 claim_target_folder
-take_crates quick
-# Reuse the crates of `make test`. Cargo enables the features of dev-dependencies only if it also builds some test.
-with_progress "building the driver" \
-  cargo build --profile quick --workspace --features xtask/upkeep --bin chaos-driver --test compatibility
-cargo build --quiet --profile quick -p chaos-preload
+if [[ -z ${TINYKV_PROGRAMS:-} ]]; then bash scripts/build.sh; fi
+# With --workspace, the driver shares the crates of `make test`.
+with_progress "building the driver" cargo build --workspace --bin chaos-driver
+cargo build --quiet -p chaos-preload
 
 target=$(realpath "$(target_folder)")
-driver=$target/quick/chaos-driver
-export TINYKV_PROGRAMS=${TINYKV_PROGRAMS:-$target/debug} OUT=${OUT:-$target/chaos}
-export TINYKV_CHAOS_PRELOAD=$target/quick/libchaos_preload.so
+driver=$target/debug/chaos-driver
+export TINYKV_PROGRAMS=${TINYKV_PROGRAMS:-$(programs_folder)} OUT=${OUT:-$target/chaos}
+export TINYKV_CHAOS_PRELOAD=$target/debug/libchaos_preload.so
 unset TINYKV_KEYSPACE
 # In a private mount namespace, the disks are hidden from the machine, and are released with the last process.
 if unshare --mount true 2>/dev/null; then exec unshare --mount "$driver" --own-disks; fi

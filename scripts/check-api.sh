@@ -152,7 +152,7 @@ closed_new_types() {
 # Unlike RUSTFLAGS, Clippy's arguments reach only the workspace's crates, so the dependencies of `make lint` are reused.
 # Warnings are off, because code that only `compat` calls is unused here.
 compile_without_compat() {
-  cargo clippy --quiet --keep-going --profile quick --workspace --features xtask/upkeep --all-targets -- \
+  cargo clippy --quiet --keep-going --workspace --features xtask/upkeep --all-targets -- \
     --cfg without_compat --cap-lints allow
 }
 

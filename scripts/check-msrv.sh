@@ -8,5 +8,5 @@ source scripts/lib.sh
 version=$(minimum_rust_version)
 command -v rustup >/dev/null || die "installing Rust $version needs rustup; get it from https://rustup.rs"
 rustup toolchain install "$version" --profile minimal --no-self-update
-rustup run "$version" cargo check --profile quick --target-dir "$(target_folder)/msrv" --workspace --all-features --all-targets
+rustup run "$version" cargo check --target-dir "$(target_folder)/msrv" --workspace --all-features --all-targets
 say "the workspace compiles with Rust $version"

@@ -9,9 +9,9 @@
 #   scripts/cluster.sh clean-data        delete the data of a stopped cluster
 #
 # Environment: DATA (directory, default .cluster), and for the first start STORES (3), SCHEDULERS (1, 3 or 5),
-# PD_PORT (2379), STORE_PORT (20160) and TLS (0; 1 generates certificates and uses TLS for all connections). Store N
-# listens on STORE_PORT + N - 1, and its status port is 20 higher. The first scheduler listens on PD_PORT, scheduler-N
-# on PD_PORT + N - 1. Later calls with the same DATA remember all five settings.
+# PD_PORT (2379), STORE_PORT (20160), TLS (0; 1 generates certificates and uses TLS for all connections) and OPTIMIZE
+# (0; 1 runs the release programs). Store N listens on STORE_PORT + N - 1, and its status port is 20 higher. The first
+# scheduler listens on PD_PORT, scheduler-N on PD_PORT + N - 1. Later calls with the same DATA remember all six settings.
 #
 # DATA contains: cluster.env (the settings), scheduler/, scheduler-N/ and store-N/ (data), logs/, run/ (process ids)
 # and certificates/.
@@ -36,7 +36,7 @@ readonly prefix
 # ---- settings ----
 
 # Settings of the last start, or the defaults.
-declare -A recorded=([STORES]=3 [SCHEDULERS]=1 [PD_PORT]=2379 [STORE_PORT]=20160 [TLS]=0)
+declare -A recorded=([STORES]=3 [SCHEDULERS]=1 [PD_PORT]=2379 [STORE_PORT]=20160 [TLS]=0 [OPTIMIZE]=0)
 
 # Reads the settings: environment first, then what the last start wrote, then the defaults.
 load_settings() {
@@ -51,7 +51,10 @@ load_settings() {
   PD_PORT=${PD_PORT:-${recorded[PD_PORT]}}
   STORE_PORT=${STORE_PORT:-${recorded[STORE_PORT]}}
   TLS=${TLS:-${recorded[TLS]}}
-  [[ $TLS == [01] ]] || die "TLS must be 0 or 1, not '$TLS'"
+  export OPTIMIZE=${OPTIMIZE:-${recorded[OPTIMIZE]}}
+  for name in TLS OPTIMIZE; do
+    [[ ${!name} == [01] ]] || die "$name must be 0 or 1, not '${!name}'"
+  done
   for name in STORES PD_PORT STORE_PORT; do
     [[ ${!name} =~ ^[1-9][0-9]{0,4}$ ]] || die "$name must be a positive number, not '${!name}'"
   done
@@ -65,9 +68,9 @@ load_settings() {
 }
 
 save_settings() {
+  local name
   mkdir -p "$DATA/logs" "$DATA/run"
-  printf 'STORES=%s\nSCHEDULERS=%s\nPD_PORT=%s\nSTORE_PORT=%s\nTLS=%s\n' "$STORES" "$SCHEDULERS" "$PD_PORT" "$STORE_PORT" "$TLS" \
-    >"$DATA/cluster.env"
+  for name in STORES SCHEDULERS PD_PORT STORE_PORT TLS OPTIMIZE; do echo "$name=${!name}"; done >"$DATA/cluster.env"
 }
 
 schedulers() {
@@ -215,9 +218,9 @@ launch() {
 # Sets `binaries` to the folder of the programs, and checks that they are there.
 find_binaries() {
   local name
-  binaries=$(target_folder)/debug
+  binaries=$(programs_folder)
   for name in tinykv-scheduler tinykv-server tinykv-ctl; do
-    [[ -x $binaries/$name ]] || die "$binaries/$name is missing; build it with: make build"
+    [[ -x $binaries/$name ]] || die "$binaries/$name is missing; build it with: make build OPTIMIZE=$OPTIMIZE"
   done
 }
 
@@ -318,6 +321,7 @@ check_same_settings() {
     die "the cluster runs with STORES=${recorded[STORES]} SCHEDULERS=${recorded[SCHEDULERS]} PD_PORT=${recorded[PD_PORT]} STORE_PORT=${recorded[STORE_PORT]} TLS=${recorded[TLS]};" \
       "stop it first: ${prefix}make stop"
   fi
+  ((OPTIMIZE == recorded[OPTIMIZE])) || die "the cluster runs with OPTIMIZE=${recorded[OPTIMIZE]}; stop it first: ${prefix}make stop"
 }
 
 start_all() {
@@ -357,9 +361,15 @@ start_all() {
 
 # Compiles the last program while the cluster serves. Releases the lock, so that the cluster can be stopped meanwhile.
 build_client() {
+  local client failure="the cluster runs, but tinykv was not built; to try again: make build OPTIMIZE=$OPTIMIZE"
   exec 9>&-
+  client=$(programs_folder)/tinykv
   say "the cluster serves clients at $(scheduler_addresses); building the command-line client tinykv"
-  bash scripts/build.sh || die "the cluster runs, but tinykv was not built; to try again: make build"
+  if [[ ! -e $client ]] && ! is_optimized; then
+    bash scripts/build.sh --without-backups || die "$failure"
+    say "$client works now, in another terminal; building its backup commands"
+  fi
+  bash scripts/build.sh || die "$failure"
   rm -f "$DATA/run/client-pending"
   [[ -n $(running_members) ]] || die "the cluster has stopped; start it with: ${prefix}make cluster"
 }
@@ -395,6 +405,7 @@ Four things to try:
 
 Stop it with: ${prefix}make stop
 END
+  is_optimized || echo "This is a development build. For the fast one, stop it and run: ${prefix}make cluster OPTIMIZE=1"
 }
 
 start_one() {

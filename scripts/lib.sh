@@ -1,7 +1,7 @@
 # Helpers that the other scripts share. To be sourced, not run; the sourcing script has set -euo pipefail.
 # shellcheck shell=bash
 
-# Selects the programs for cargo. With --workspace they would get the features that the test crates ask for.
+# Selects the release programs for cargo. Without -p they would get the features that the test crates ask for.
 # shellcheck disable=SC2034 # for the sourcing script
 readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv) PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl tinykv)
 
@@ -60,6 +60,17 @@ released_commits() {
 # The folder where cargo puts what it builds.
 target_folder() {
   cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
+}
+
+# True if OPTIMIZE selects the release programs instead of the development build.
+is_optimized() {
+  [[ ${OPTIMIZE:-0} == [01] ]] || die "OPTIMIZE must be 0 or 1, not '$OPTIMIZE'"
+  [[ ${OPTIMIZE:-0} == 1 ]]
+}
+
+# The directory of the programs that OPTIMIZE selects.
+programs_folder() {
+  if is_optimized; then echo "$(target_folder)/release"; else echo "$(target_folder)/debug"; fi
 }
 
 # Where scripts/setup.sh installs the linters. The name changes with their pinned versions.

@@ -6,8 +6,6 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 # shellcheck source=scripts/progress.sh
 source scripts/progress.sh
-# shellcheck source=scripts/crates.sh
-source scripts/crates.sh
 
 #   must_not_depend PACKAGE DEPENDENCY ...
 must_not_depend() {
@@ -19,7 +17,6 @@ must_not_depend() {
 }
 
 claim_target_folder
-take_crates quick
 
 say "formatting"
 cargo fmt --all -- --check
@@ -28,17 +25,16 @@ for folder in lab/design/{mixed,tester} tests/raft-peer tests/clients/rust; do
   if [[ -d $folder ]]; then cargo fmt --manifest-path "$folder/Cargo.toml" -- --check; fi
 done
 say "lints"
-# The profile and the features of `make test`, whose macros and build scripts are then reused.
-with_progress linting cargo clippy --profile quick --workspace --features xtask/upkeep --all-targets -- -D warnings
-# In the same target directory, these workspaces share their dependencies with it, and keep_crates caches them.
+with_progress linting cargo clippy --workspace --features xtask/upkeep --all-targets -- -D warnings
+# With its target directory and settings, these workspaces share their dependencies with the main one.
 for folder in lab/design/{mixed,tester} tests/raft-peer; do
   if [[ -d $folder ]]; then
-    with_progress linting cargo clippy --profile quick --manifest-path "$folder/Cargo.toml" --all-targets \
-      --target-dir "$(target_folder)" -- -D warnings
+    with_progress linting cargo clippy --manifest-path "$folder/Cargo.toml" --all-targets \
+      --target-dir "$(target_folder)" --config=profile.dev.{debug=false,debug-assertions=false} -- -D warnings
   fi
 done
 say "documentation"
-RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --profile quick --workspace --features xtask/upkeep --no-deps
+RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --workspace --features xtask/upkeep --no-deps
 say "links in the documentation"
 cargo x links
 say "line and page lengths of the documentation"
@@ -57,7 +53,7 @@ for library in "${libraries[@]}"; do
   tar -xOf "$(target_folder)/package/$name.crate" "$name/LICENSE" | cmp -s - LICENSE || die "the package $name lacks the licence"
 done
 say "dependencies"
-cargo check --quiet --profile quick -p raft-core -p proto
+cargo check --quiet -p raft-core -p proto
 must_not_depend raft-core librocksdb-sys tonic tokio
 must_not_depend proto librocksdb-sys tonic tokio
 for package in client client-core tinykv; do must_not_depend "$package" storage; done
@@ -75,9 +71,9 @@ if grep -E '^axum |,(server|router|grpc|grpc-server),' <<<"$features"; then
   die "without its default features, client must not enable the server code listed above"
 fi
 # Every other build unifies the client's features with the servers'.
-cargo check --quiet --profile quick -p client --no-default-features
-users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut -d' ' -f1 | xargs)
-[[ $users == "rustflags librocksdb-sys" ]] || die "only librocksdb-sys may use the patched crate rustflags, but cargo lists: $users"
+cargo check --quiet -p client --no-default-features
+cargo clippy --quiet --bin tinykv --no-default-features --features xtask/default -- -D warnings
+python3 scripts/check-one-build.py
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(test|test-util),' <<<"$features"; then die "the programs must not be built with the test features listed above"; fi
 # `cargo install` alone resolves without dev-dependencies, and then fails on a feature that names one.
@@ -89,5 +85,4 @@ for package in json.load(sys.stdin)["packages"]:
         if "/" in feature and feature.split("/")[0].rstrip("?") not in resolved:
             sys.exit(package["name"] + ": " + feature)
 ' || die "the feature above names a dev-dependency, which breaks cargo install; enable it under [dev-dependencies]"
-keep_crates quick lint
 scripts/lint-languages.sh

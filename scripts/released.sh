@@ -35,7 +35,7 @@ build_programs() (
   mkdir -p "$work/source" "$work/programs"
   unpack "$release" "$work/source"
   cd "$work/source"
-  # The release's own `make build` uses this profile too, which is optimised.
+  # Through e74a79e8 this profile is optimised. A later release will need --release.
   CARGO_INCREMENTAL=0 cargo build --locked --workspace --target-dir "$work/target" "${RELEASED_PROGRAMS[@]/#/--bin=}"
   cp "${RELEASED_PROGRAMS[@]/#/$work/target/debug/}" "$work/programs"
   mv -T "$work/programs" "$cache"

@@ -79,8 +79,8 @@ test_rust() {
   submit_with_restart ''
   echo 'export RUSTC_WRAPPER=/bin/false' >>"$root/source/environment.sh"
   grade "a machine that cannot compile" '.output | contains("Not graded") and contains("its own solution")'
-  rm "$root/source/target/quick/xtask" # a hard link to cargo's own copy
-  printf '#!/bin/sh\nkill -KILL $$\n' | install /dev/stdin "$root/source/target/quick/xtask"
+  rm "$root/source/target/debug/xtask" # a hard link to cargo's own copy
+  printf '#!/bin/sh\nkill -KILL $$\n' | install /dev/stdin "$root/source/target/debug/xtask"
   grade "a grader that is killed" '.score == 0 and (.output | contains("was killed"))'
 }
 

@@ -9,6 +9,9 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
+# The official clients keep their default timeouts.
+export OPTIMIZE=${OPTIMIZE:-1}
+
 export PATH="$HOME/.cargo/bin:$PATH"
 readonly BUILT=$PWD/target/test-clients
 
@@ -74,7 +77,7 @@ trap 'scripts/cluster.sh stop' EXIT
 
 SCHEDULER=127.0.0.1:$PD_PORT
 SCHEDULERS_AT=$SCHEDULER,127.0.0.1:$((PD_PORT + 1)),127.0.0.1:$((PD_PORT + 2))
-TINYKV_CTL=$(target_folder)/debug/tinykv-ctl
+TINYKV_CTL=$(programs_folder)/tinykv-ctl
 CLUSTER=$PWD/scripts/cluster.sh
 CLIENT_LOG=$DATA/clients.log
 export SCHEDULER SCHEDULERS_AT TINYKV_CTL CLUSTER CLIENT_LOG

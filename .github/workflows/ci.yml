@@ -27,7 +27,7 @@ jobs:
             ~/.cache/tinykv
             ~/.cargo/registry
           key: >-
-            rocksdb-${{ runner.os }}-${{ hashFiles('target/compiler', '**/Cargo.lock', 'Cargo.toml', '.cargo/config.toml',
-            'scripts/crates.sh', 'scripts/linters/*', 'storage/rocksdb-library/**') }}
-          restore-keys: rocksdb-${{ runner.os }}-
+            rocksdb-${{ runner.os }}-${{ hashFiles('target/compiler') }}-${{ hashFiles('**/Cargo.lock', '**/Cargo.toml',
+            '.cargo/config.toml', 'scripts/linters/*', 'storage/rocksdb-library/**') }}
+          restore-keys: rocksdb-${{ runner.os }}-${{ hashFiles('target/compiler') }}-
       - run: bash .ci/run

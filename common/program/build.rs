@@ -7,7 +7,8 @@ use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    if env::var("PROFILE").as_deref() != Ok("release") {
+    // PROFILE is also "release" in `optimized`, which inherits from it.
+    if env::var("PROFILE").as_deref() != Ok("release") || env::var("OPT_LEVEL").as_deref() != Ok("3") {
         return;
     }
     // A source archive may have been unpacked inside another project's repository.

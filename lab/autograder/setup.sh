@@ -27,10 +27,10 @@ git add --all --force
 if [[ -e ../edition-1.pack ]]; then git unpack-objects -q <../edition-1.pack; fi
 
 echo "compiling the grader, and the tests of $projects"
-cargo build --quiet --locked --profile quick -p xtask --features lab-tools/archives
+cargo build --quiet --locked -p xtask --features lab-tools/archives
 if [[ $language != rust ]]; then TINYKV_TESTER=$(bash scripts/tester.sh); fi
 export TINYKV_TESTER
-"$CARGO_TARGET_DIR/quick/xtask" prepare-autograder "${selection[@]}"
+"$CARGO_TARGET_DIR/debug/xtask" prepare-autograder "${selection[@]}"
 
 # Cargo compares the times of files, which an image's layers round. With one time in the past, all that is compiled
 # stays fresh, and a submission is newer whatever the clock of the machine that grades it says.

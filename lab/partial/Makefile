@@ -4,12 +4,15 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 export PATH := $(HOME)/.cargo/bin:$(PATH)
+ifdef CARGO_PROFILE_QUICK_DEBUG # its released name
+export CARGO_PROFILE_DEV_DEBUG ?= $(CARGO_PROFILE_QUICK_DEBUG)
+endif
 
 # The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
-xtask := cargo run -q --profile quick -p xtask --
-simulator := cargo run -p test-raftstore --bin sim --
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
+xtask := cargo run -q -p xtask --
+simulator := cargo run --profile optimized -p test-raftstore --bin sim --
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/debug/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
@@ -70,7 +73,7 @@ replay-test: setup ## rerun one graded test with a given seed, and show all its 
 
 .PHONY: check-contract
 check-contract: setup ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
-	@cargo run -q -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
+	@cargo run -q --profile optimized -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
 
 .PHONY: playground
 playground: setup ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
@@ -78,7 +81,7 @@ playground: setup ## run a simulated cluster in the browser: cut links, crash st
 
 .PHONY: sim-raft
 sim-raft: setup ## simulate Raft groups under faults (SEEDS=0..5000), or replay one seed step by step (REPLAY=7)
-	cargo run -p test-raft --bin sim-raft -- \
+	cargo run --profile optimized -p test-raft --bin sim-raft -- \
 	  $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(or $(SEEDS),0..5000))
 
 .PHONY: sim

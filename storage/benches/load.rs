@@ -1,7 +1,7 @@
 //! Measures RocksDB alone under many writes and under many reads, which both live by its checksums: every record of its log and every block of
 //! its tables has one.
 //!
-//! `cargo bench --profile dev -p storage --features rocksdb --bench load -- [folder] [pairs]`; the folder decides which disk is used. What the operating system has
+//! `cargo bench --profile optimized -p storage --features rocksdb --bench load -- [folder] [pairs]`; the folder decides which disk is used. What the operating system has
 //! in memory is read from there, so it is the processor that is measured.
 
 #![allow(clippy::disallowed_types)] // a measurement needs a clock

@@ -1,6 +1,6 @@
 //! Measures the commands of transactions alone, on one thread over RocksDB and over memory: without a network, without replication, without a sync.
 //!
-//! `cargo bench --profile dev -p storage --features rocksdb --bench txn -- [folder] [keys]`. A scan asks for 10,000 pairs at a time and walks over all keys. Older
+//! `cargo bench --profile optimized -p storage --features rocksdb --bench txn -- [folder] [keys]`. A scan asks for 10,000 pairs at a time and walks over all keys. Older
 //! versions of a key are dead weight that a reader has to get past; their price is the ratio in the last column. By default the keys with all their
 //! versions fit into the engine's cache.
 

@@ -1,6 +1,6 @@
 //! Measures how long a synced 300-byte write takes in a Raft log database, with and without recycled and primed log files.
 //!
-//! `cargo bench --profile dev -p storage --features rocksdb --bench wal_sync -- [folder] [writes]`; the folder decides which disk is measured.
+//! `cargo bench --profile optimized -p storage --features rocksdb --bench wal_sync -- [folder] [writes]`; the folder decides which disk is measured.
 
 #![allow(clippy::disallowed_types)] // a measurement needs a clock
 

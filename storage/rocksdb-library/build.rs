@@ -52,7 +52,7 @@ const UNUSED: [&str; 13] = [
 ];
 
 fn main() {
-    for name in ["ROCKSDB_LIB_DIR", "ROCKSDB_COMPILE", "TINYKV_UNOPTIMIZED", "XDG_CACHE_HOME", "HOME"] {
+    for name in ["ROCKSDB_LIB_DIR", "ROCKSDB_COMPILE", "XDG_CACHE_HOME", "HOME"] {
         println!("cargo::rerun-if-env-changed={name}");
     }
     println!("cargo::rerun-if-changed=build.rs");
@@ -69,21 +69,20 @@ fn main() {
 }
 
 /// True if `librocksdb-sys` was told by `.cargo/config.toml` that the library is there; by that of another copy of the tree, if a program
-/// of that copy has started this build. Where cargo does not read that file, the crate in `rustflags/` tells it.
+/// of that copy has started this build. Where cargo does not read that file, the user sets the variable.
 fn is_asked_for() -> bool {
     let compiles_itself = env::var("ROCKSDB_COMPILE").is_ok_and(|value| value == "1" || value.to_lowercase() == "true");
     let folder = env::var_os("ROCKSDB_LIB_DIR").unwrap_or_default();
-    let is_redirected = env::var_os("DEP_ROCKSDB_USE_CACHE").is_some();
-    !compiles_itself && (is_redirected || Path::new(&folder).ends_with("storage/rocksdb-library"))
+    !compiles_itself && Path::new(&folder).ends_with("storage/rocksdb-library")
 }
 
 fn variable(name: &str) -> String {
     env::var(name).unwrap_or_else(|_| panic!("cargo sets {name}"))
 }
 
-/// Who only wants a first look (`make cluster OPTIMIZE=0`) gets a library of its own, which is compiled sooner.
+/// All optimised profiles share one library. The unoptimised one compiles in less than half the time.
 fn opt_level() -> u32 {
-    if env::var_os("TINYKV_UNOPTIMIZED").is_some() { 0 } else { 2 }
+    if variable("OPT_LEVEL") == "0" { 0 } else { 2 }
 }
 
 /// The C++ compiler with the definitions and flags that `librocksdb-sys` would use.
@@ -94,7 +93,6 @@ fn compiler(sources: &Path) -> cc::Build {
         build.compiler("clang++");
     }
     build.cpp(true).std("c++20").flag("-include").flag("cstdint").warnings(false).cargo_metadata(false);
-    // The same for every profile, or there would be a library for each.
     build.opt_level(opt_level()).debug(false).force_frame_pointer(false);
     if build.try_get_compiler().is_ok_and(|tool| tool.is_like_clang()) {
         LESS_EAGER.iter().for_each(|flag| _ = build.flag(flag));

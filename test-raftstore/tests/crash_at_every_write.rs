@@ -43,6 +43,7 @@ fn explore_all(scenarios: &[Scenario]) -> Result<Tally, Box<Failure>> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_crash_at_every_write_is_made_up_for() {
     if let Ok(point) = env::var("AT") {
         let point: Point = point.parse().unwrap_or_else(|error| panic!("AT={point}: {error}"));
@@ -64,6 +65,7 @@ fn a_crash_at_every_write_is_made_up_for() {
 /// peers are written, to the same engine and synced. And but for the log of a removed peer: the next start clears it. The rule
 /// that is named is the one about whoever believes the disk first: the peer itself, or those to whom it makes a promise.
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_write_that_is_not_synced_is_noticed() {
     let writes = [
         ("alone", Mark::first(Row::Append), "R-OWN-DISK"),

@@ -26,9 +26,11 @@ pub enum Error {
     #[error(transparent)]
     Call(#[from] client::CallError),
     /// A backup or restore has failed.
+    #[cfg(feature = "backup")]
     #[error(transparent)]
     Backup(#[from] backup::Error),
     /// A scheduled backup has succeeded, so a job should not retry it.
+    #[cfg(feature = "backup")]
     #[error("the new backup is good, but pruning the old ones failed: {0}")]
     Pruning(backup::Error),
     /// What was written makes no sense here.
@@ -55,4 +57,15 @@ pub enum Error {
     /// The terminal.
     #[error("terminal: {0}")]
     Terminal(#[from] rustyline::error::ReadlineError),
+}
+
+impl Error {
+    /// The code with which the program exits.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            #[cfg(feature = "backup")]
+            Self::Pruning(_) => 3,
+            _ => 1,
+        }
+    }
 }

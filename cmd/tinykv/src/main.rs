@@ -1,6 +1,7 @@
 //! `tinykv`: the command-line client. Without a subcommand it is an interactive shell; it also starts a local
 //! cluster, imports, exports and backs up data, prints change feeds, and benchmarks a cluster. The commands for administrators are in `tinykv-ctl`.
 
+#[cfg_attr(not(feature = "backup"), path = "backup/omitted.rs")]
 mod backup;
 mod bench;
 mod error;
@@ -92,7 +93,7 @@ async fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv: {error}");
-            ExitCode::from(if matches!(error, Error::Pruning(_)) { 3 } else { 1 })
+            ExitCode::from(error.exit_code())
         }
     }
 }

@@ -4,11 +4,14 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 export PATH := $(HOME)/.cargo/bin:$(PATH)
+ifdef CARGO_PROFILE_QUICK_DEBUG # its released name
+export CARGO_PROFILE_DEV_DEBUG ?= $(CARGO_PROFILE_QUICK_DEBUG)
+endif
 
 # The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
-xtask := cargo run -q --profile quick -p xtask --
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build --profile quick -p xtask; }
+xtask := cargo run -q -p xtask --
+first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/debug/xtask" || \
+  { echo "building the lab's tools, on the first run only" >&2 && cargo build -p xtask; }
 setup = bash scripts/setup.sh $(1) && { $(first_tools); }
 
 # PROGRAM is the shell command of a solution in another language, so make must not expand it.

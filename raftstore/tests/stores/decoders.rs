@@ -163,6 +163,7 @@ proptest! {
 
     /// A start with a record that is not what was written: the store starts, or says why not.
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn records_of_a_store(which: prop::sample::Index, edits: Edits, noise: Option<Vec<u8>>) {
         let (mut cluster, _) = at_work();
         cluster.crash(1, usize::MAX);

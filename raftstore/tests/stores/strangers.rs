@@ -99,6 +99,7 @@ proptest! {
     #![proptest_config(fuzz::cases(60))]
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn one_message_of_a_stranger_ends_no_store(at: prop::sample::Index, edits: Edits) {
         let (mut cluster, messages) = at_work();
         let message = edits.of(at.get(&messages));

@@ -116,6 +116,7 @@ async fn timestamps_and_lookups_do_not_wait_for_a_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
 async fn writes_on_a_hung_disk_end_as_undetermined_and_health_names_it() {
     let scheduler = TestScheduler::start().await;
     let client = scheduler.scheduler_client().await;
@@ -148,6 +149,7 @@ async fn group() -> (TestScheduler, [TestScheduler; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
 async fn without_a_leader_a_healthy_member_names_the_full_disk_of_another() {
     let (healthy, [full, stopped]) = group().await;
     stopped.stop().await;

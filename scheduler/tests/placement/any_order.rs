@@ -52,6 +52,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, rng_seed: RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=placement"]
     fn every_region_is_whole_in_the_end(events in prop::collection::vec(event(), 1..12)) {
         let mut park = Park::new(3, 4, &vec![vec![1, 2, 3]; 12]).on();
         park.is_strict = false;
@@ -76,6 +77,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=placement"]
 fn nothing_is_moved_back() {
     let mut park = Park::new(3, 3, &vec![vec![1, 2, 3]; 60]).on();
     (4..=9).for_each(|id| park.join(id));

@@ -169,6 +169,7 @@ async fn more_answers(load: &Load) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn clients_go_on_when_the_leader_is_killed_again_and_again() {
     let mut group = Group::start().await;
     let load = Arc::new(Load::default());
@@ -203,6 +204,7 @@ async fn clients_go_on_when_the_leader_is_killed_again_and_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
 async fn schedulers_come_back_without_their_disks_and_go_for_good() {
     let mut group = Group::start().await;
     let client = group.client().await;
@@ -229,6 +231,7 @@ async fn schedulers_come_back_without_their_disks_and_go_for_good() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
 async fn schedulers_find_each_other_at_new_addresses() {
     let mut group = Group::start().await;
     let id = group.client().await.alloc_id().await.unwrap();

@@ -123,6 +123,7 @@ fn printed_settings_are_what_flags_and_file_lead_to() {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn state_survives_orderly_stops_and_kills() {
     let folder = tempfile::tempdir().unwrap();
     let mut process = Process::start(folder.path());

@@ -15,7 +15,7 @@ pub enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Run the tests of `make test`, after checking that every test belongs to a tier.
+    /// Run the tests of `make test`.
     Test {
         /// Instead, run the tests of any tier whose ids (package/target::path) contain this text.
         #[arg(default_value = "", hide_default_value = true)]

@@ -196,6 +196,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow: make test-all PARTS=ci"]
         fn columns_are_found_again(
             ints in prop::collection::btree_map(1u32..400, any::<Option<i64>>(), 0..12),
             text in prop::collection::vec(any::<u8>(), 0..70_000),

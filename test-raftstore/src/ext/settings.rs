@@ -100,9 +100,15 @@ mod tests {
     fn a_replay_has_the_extensions_of_the_run() {
         assert_eq!(Settings::transactions().replay_command(7), "make replay-txn SEED=7");
         let command = Settings { fault_time: 9_000_000, ..Settings::auto_schedule() }.replay_command(7);
-        assert_eq!(command, "cargo run -p test-raftstore --bin sim -- --auto-schedule --replay 7 --fault-seconds 9");
+        assert_eq!(
+            command,
+            "cargo run --profile optimized -p test-raftstore --bin sim -- --auto-schedule --replay 7 --fault-seconds 9"
+        );
         let command = Settings::transactions().with_merges().replay_command(7);
-        assert_eq!(command, "cargo run -p test-raftstore --bin sim -- --transactions --replay 7 --merges");
+        assert_eq!(
+            command,
+            "cargo run --profile optimized -p test-raftstore --bin sim -- --transactions --replay 7 --merges"
+        );
     }
 
     #[test]

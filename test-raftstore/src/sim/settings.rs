@@ -120,7 +120,10 @@ impl Settings {
         let mut flags = String::new();
         if !implies_cluster {
             if self.config.is_some() || self.replicas.is_some() || self.clock_drift.is_some() {
-                return format!("cargo test -p test-raftstore --test simulation {}", self.name);
+                return format!(
+                    "cargo test --profile lab -p test-raftstore --test simulation -- --include-ignored {}",
+                    self.name
+                );
             }
             let has_no_bug = self.disk_bugs == DiskBugs::default() && self.injected_bug.is_none();
             let is_drawn = self.stores.is_none() && self.faults.is_none();
@@ -141,7 +144,7 @@ impl Settings {
         }
         flags.extend(self.only.as_ref().map(|only| format!(" --only {only}")));
         flags.extend(self.bug_name.as_ref().map(|bug| format!(" --inject-bug {bug}")));
-        format!("cargo run -p test-raftstore --bin sim --{campaign} --replay {seed}{flags}")
+        format!("cargo run --profile optimized -p test-raftstore --bin sim --{campaign} --replay {seed}{flags}")
     }
 
     /// Three stores under every kind of fault.
@@ -210,11 +213,17 @@ mod tests {
     fn a_replay_has_the_options_of_the_run() {
         assert_eq!(Settings::campaign().replay_command(7), "make replay SEED=7");
         let command = Settings::three_stores("t").replay_command(7);
-        assert_eq!(command, "cargo run -p test-raftstore --bin sim -- --replay 7 --stores 3 --all-faults");
+        assert_eq!(
+            command,
+            "cargo run --profile optimized -p test-raftstore --bin sim -- --replay 7 --stores 3 --all-faults"
+        );
         let graded = Settings { scripted: true, ..Settings::three_stores("basic_2b") };
         assert_eq!(graded.replay_command(7), "make replay-test TEST=basic_2b SEEDS=7");
         // The program knows nothing of clocks.
         let command = Settings { clock_drift: Some(900), ..Settings::three_stores("bad_clocks") }.replay_command(7);
-        assert_eq!(command, "cargo test -p test-raftstore --test simulation bad_clocks");
+        assert_eq!(
+            command,
+            "cargo test --profile lab -p test-raftstore --test simulation -- --include-ignored bad_clocks"
+        );
     }
 }

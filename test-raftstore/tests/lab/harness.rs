@@ -9,6 +9,7 @@ fn summary(name: &str, chaos: Chaos, seed: u64) -> Summary {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_seed_is_its_own_replay() {
     let chaos = Chaos::none(5).unreliable().crash().partitions();
     let run = |seed| summary("replay", chaos, seed);
@@ -24,6 +25,7 @@ fn no_log_waits_for_the_dead() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn faults_take_place_where_they_are_asked_for_and_nowhere_else() {
     let calm = summary("calm", Chaos::none(5), 1);
     assert_eq!((calm.crashes, calm.lost, calm.cut), (0, 0, 0));

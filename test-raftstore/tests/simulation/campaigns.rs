@@ -7,8 +7,9 @@ use test_raftstore::sim::{Settings, Simulation};
 
 use crate::{contested_elections, leaders_cut_off, run_clean};
 
-/// The first seeds of each campaign, for `make test`. The tests below that run a whole campaign are in `make test-all`.
+/// The first seeds of each campaign, for every change. The tests below that run a whole campaign run every night.
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_slice_of_every_campaign_is_clean() {
     let campaigns = [
         Settings::campaign(),
@@ -28,6 +29,7 @@ fn a_slice_of_every_campaign_is_clean() {
 
 /// The seeds with the remainder 3 of 8 have raw keys with long prefixes, and assign regions to keyspaces.
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn exact_splits_and_assignments_happen_under_faults() {
     let (mut exact, mut marked, mut occupied) = (0, 0, 0);
     for settings in [Settings::three_stores("exact_splits_and_assignments"), Settings::majority_loss()] {
@@ -46,6 +48,7 @@ fn exact_splits_and_assignments_happen_under_faults() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn seeds_that_found_bugs_are_clean() {
     // Pacing changes what a seed does, and some were found without it.
     let replay = |seed: u64, settings: Settings| {
@@ -75,6 +78,7 @@ fn seeds_that_found_bugs_are_clean() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn three_stores_hold_every_rule_for_two_hundred_seeds() {
     let settings = Settings::three_stores("three-stores");
     let totals = run_clean(200..400, &settings);
@@ -98,17 +102,20 @@ fn three_stores_hold_every_rule_for_two_hundred_seeds() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn leaders_that_are_cut_off_tell_nobody_what_is_old() {
     let leases = run_clean(0..50, &leaders_cut_off("leaders_that_are_cut_off")).leases;
     assert!(leases.reads > 1000 && leases.too_late > 50, "reads have to find leases, and lose some: {leases:?}");
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn contested_elections_have_one_winner() {
     run_clean(0..50, &contested_elections("contested_elections"));
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn operators_mistakes_lose_nothing() {
     let settings = Settings::campaign().with(|it| it.faults = Some(FaultMix::WITH_MISTAKES));
     let mistakes = run_clean(0..100, &settings).mistakes;
@@ -120,6 +127,7 @@ fn operators_mistakes_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_cluster_that_runs_itself_has_all_its_replicas_in_the_end() {
     let totals = run_clean(0..100, &Settings::auto_schedule());
     assert!(
@@ -131,12 +139,14 @@ fn a_cluster_that_runs_itself_has_all_its_replicas_in_the_end() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn what_is_left_of_a_cluster_goes_on() {
     let members = run_clean(0..200, &Settings::majority_loss()).members;
     assert!(members.lost > 200, "stores have to be lost: {members:?}");
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn clusters_of_any_size_hold_every_rule() {
     assert_eq!(run_clean(1_000..1_050, &Settings::campaign()).seeds, 50);
 }

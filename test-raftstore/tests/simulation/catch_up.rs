@@ -83,7 +83,9 @@ impl Scenario {
             (it.scripted, it.clients, it.faults) = (true, Some(0), Some(FaultMix::NONE));
             (it.ext.pacing, it.ext.auto_schedule) = (Some(true), true);
             it.config = Some((config, Layout { background_workers: 1, ..Layout::default() }));
-            it.replay = Some("cargo test -p test-raftstore --test simulation catch_up".to_owned());
+            it.replay = Some(
+                "cargo test --profile lab -p test-raftstore --test simulation -- --include-ignored catch_up".to_owned(),
+            );
         });
         let sim = Simulation::with_settings(0, settings);
         let mut this = Self { sim, regions: CURRENT + lagging, writes: 0, backlog: 0, overwrites: false };
@@ -202,11 +204,13 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn writes_continue() {
         Scenario::usual(Config::default()).run(write_a_third_of_the_rate).assert_harmless();
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn long_latency() {
         let mut scenario = Scenario::new(4, Config::default()).fill(64, 128 * KIB);
         scenario.sim.set_links(LinkQuality { min_delay: 100_000, max_delay: 110_000, ..LinkQuality::CLEAN });
@@ -216,26 +220,31 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn many_small_regions() {
         Scenario::new(50, Config::default()).fill(5, 64 * KIB).run(|_, _| {}).assert_harmless();
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn entries_of_half_a_second_each() {
         Scenario::new(4, Config::default()).fill(5, MIB).run(|_, _| {}).assert_harmless();
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn snapshots_while_writes_continue() {
         Scenario::usual(with_short_logs()).run(write_a_third_of_the_rate).assert_harmless();
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn many_small_snapshots() {
         Scenario::new(50, with_short_logs()).fill(5, 64 * KIB).run(|_, _| {}).assert_harmless();
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn missed_splits() {
         let mut scenario = Scenario::new(1, Config::default()).fill(32, 128 * KIB);
         scenario.regions += 3;
@@ -245,6 +254,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_missed_split_leaves_the_log_with_an_empty_part() {
         let mut scenario = Scenario::new(1, Config::default()).fill(48, 128 * KIB);
         scenario.split(CURRENT, [prefix(CURRENT) + "!", prefix(CURRENT) + "~"].into_iter());
@@ -257,6 +267,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn overwrites_are_sent_as_a_snapshot() {
         // A new leader has never measured its region.
         for prepare in [|_: &mut Scenario| {}, move_leaders] {
@@ -282,6 +293,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn leaders_change() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| {
             if tick == 70 {
@@ -292,6 +304,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn the_link_is_cut() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| match tick {
             60 => scenario.sim.partition(&[RETURNING].into()),
@@ -302,6 +315,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn the_store_restarts_again() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| match tick {
             60 => must(Driver::crash(&mut scenario.sim, RETURNING)),
@@ -312,6 +326,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn the_quorum_needs_the_returning_store() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| {
             if tick == 30 {
@@ -323,6 +338,7 @@ mod variants {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_healthy_store_drains() {
         let outcome = Scenario::usual(Config::default()).run(|scenario, tick| match tick {
             20 => scenario.sim.drain(1),

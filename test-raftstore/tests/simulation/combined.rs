@@ -4,6 +4,7 @@ use test_raftstore::ext::swarm;
 use test_raftstore::trace::default_folder;
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_slice_of_the_combined_campaign_is_clean() {
     let coverage = swarm::run_seeds(0..12, 2, &default_folder(), |_, _| {}).unwrap_or_else(|it| panic!("{it}"));
     let (missing, possible) = (coverage.missing().len(), swarm::Coverage::default().missing().len());
@@ -12,6 +13,7 @@ fn a_slice_of_the_combined_campaign_is_clean() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn the_regression_seeds_of_the_combined_campaign_are_clean() {
     let regressions = [
         (42, "a hibernating leader wakes for a restarted learner"),
@@ -51,6 +53,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

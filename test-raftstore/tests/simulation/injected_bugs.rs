@@ -10,6 +10,7 @@ use test_raftstore::trace::default_folder;
 use crate::{contested_elections, leaders_cut_off};
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn clocks_that_are_off_by_more_than_is_allowed_are_noticed() {
     let settings = leaders_cut_off("clocks_that_are_off").with(|it| it.clock_drift = Some(900));
     let failure = (0..40).find_map(|seed| campaign::run_one(seed, &settings, &scratch()).err());
@@ -49,6 +50,7 @@ fn a_disk_that_acknowledges_before_it_syncs_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_forgotten_vote_is_noticed() {
     let disk_bugs = DiskBugs { raft: Some(DiskBug::ForgetVote), ..DiskBugs::default() };
     assert_eq!(noticed_in(contested_elections("a_forgotten_vote").with(|it| it.disk_bugs = disk_bugs), 100), "R-VOTE");

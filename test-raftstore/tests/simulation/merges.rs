@@ -19,6 +19,7 @@ fn run_merges(seeds: Range<u64>, settings: Settings) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_slice_of_the_merge_campaigns_is_clean() {
     for settings in [Settings::campaign(), Settings::transactions()] {
         assert!(run_merges(4..8, settings).0 > 0, "some merges must be committed");
@@ -34,6 +35,7 @@ fn merge_seeds_that_found_bugs_are_clean() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn regions_merge_and_roll_back_under_faults() {
     for settings in [Settings::campaign(), Settings::transactions()] {
         let (committed, failed) = run_merges(0..200, settings);

@@ -9,6 +9,7 @@ use test_raftstore::sim::{InjectedBug, Settings, Simulation};
 use test_raftstore::trace::default_folder;
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_seed_is_its_own_replay() {
     for (seed, settings) in (0..5).map(|seed| (seed, Settings::campaign())).chain([(1, Settings::transactions())]) {
         let run = || {
@@ -42,6 +43,7 @@ fn the_old_names_of_flags_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn a_failing_seed_shrinks_to_what_it_needs() {
     let settings = Settings::three_stores("shrink").with(|it| it.injected_bug = Some(InjectedBug::ReadLocally));
     let shrunk = (0..20).find_map(|seed| minimize(seed, &settings, 1_000)).expect("stale reads are noticed");

@@ -15,6 +15,7 @@ fn the_safe_point_of_a_sweep_is_no_event_of_its_region() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn transactions_are_isolated_for_three_hundred_seeds() {
     let transactions = run_clean(0..300, &Settings::transactions()).transactions;
     assert!(transactions.committed > 300 * 30, "clients have to get through: {transactions:?}");
@@ -29,6 +30,7 @@ fn transactions_are_isolated_for_three_hundred_seeds() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
     let mut calls = CallCounts::new();
     for seed in 300..500 {
@@ -52,6 +54,7 @@ fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn transactions_are_isolated_in_keyspaces_beside_exactly_split_raw_keys() {
     let (mut calls, mut exact_splits, mut keyspace_splits) = (CallCounts::new(), 0, 0);
     for seed in (402..600).step_by(4) {
@@ -73,7 +76,8 @@ fn transactions_are_isolated_in_keyspaces_beside_exactly_split_raw_keys() {
 
 /// Runs transactions beside a bulk reader and a bulk loader, and counts the calls.
 fn run_bulk_transfers(test: &str, seeds: Range<u64>) -> CallCounts {
-    let replay = Some(format!("cargo test -p test-raftstore --test simulation {test}"));
+    let replay =
+        Some(format!("cargo test --profile lab -p test-raftstore --test simulation -- --include-ignored {test}"));
     let mut calls = CallCounts::new();
     for seed in seeds {
         // The loaded keys can take many split checks to spread, and the change feed waits for those splits (seed 67).
@@ -95,6 +99,7 @@ fn bulk_copies_and_loads_are_exact() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=simulation"]
 fn transactions_are_isolated_beside_bulk_copies_and_loads() {
     let calls = run_bulk_transfers("transactions_are_isolated_beside_bulk_copies_and_loads", 4..104);
     println!("{calls:#?}");

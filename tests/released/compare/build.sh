@@ -8,19 +8,23 @@ set -euo pipefail
 target=$1 output=$2
 assertions=$(sed '/^ *\/\//d' "$(dirname "$0")/assertions.rs" | tr '\n' ' ')
 mapfile -t tools < <(find . -path '*/tinykv/tests/program.rs' -o -path '*/tinykv-ctl/tests/process.rs')
+# The process tests have had a package of their own since e74a79e8.
+package=server
+if [[ -d tests/processes ]]; then package=tests/processes; fi
 
-find server/tests "${tools[@]}" -name '*.rs' -exec sed -i -E \
+find "$package/tests" "${tools[@]}" -name '*.rs' -exec sed -i -E \
   -e 's|env!\("CARGO_BIN_EXE_([a-z-]+)"\)|\&(std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1")|' \
+  -e 's|std::env::current_exe\(\).unwrap\(\).with_file_name\("\.\./(tinykv[a-z-]*)"\)|std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1"|' \
   -e 's|env!\("CARGO_TARGET_TMPDIR"\)|std::env::temp_dir().display().to_string()|' \
   -e 's|env!\("CARGO_MANIFEST_DIR"\)|"../server"|' {} +
-for root in server/tests/processes/main.rs "${tools[@]}"; do
+for root in "$package/tests/processes/main.rs" "${tools[@]}"; do
   CODE=$assertions awk '/^(mod|use) / && !seen++ { printf "%s", ENVIRON["CODE"] } 1' "$root" >"$root.new"
   mv "$root.new" "$root"
 done
 # Cargo builds a package's programs with its tests, but these never run.
 for program in server/src/bin/*.rs; do echo 'fn main() {}' >"$program"; done
 
-cargo test --no-run --locked -p server --test processes --target-dir "$target" --release \
+cargo test --no-run --locked -p "${package##*/}" --test processes --target-dir "$target" --release \
   --config profile.release.opt-level=0 --config 'profile.release.lto="off"' --config profile.release.strip=true \
   --config profile.release.overflow-checks=true --message-format json-render-diagnostics >artifacts.json
 cp "$(sed -n 's|.*"executable":"\([^"]*/processes-[^"]*\)".*|\1|p' artifacts.json)" "$output/processes"

@@ -103,7 +103,7 @@ scenario_keys() {
   run 'txn mvcc .+|txn lock list.*' N=5 START=a END=z
   run 'keyspace list|completion bash|--version|tinykv --keyspace shop|\| tinykv'
   run 'raw delete KEY|tinykv delete user/1'
-  for page in "$SOURCES"/*/docs/{start/quick-start,use/command-line}.md; do
+  for page in "$SOURCES"/{aacd2bc2,a00e504a}/docs/start/quick-start.md "$SOURCES"/*/docs/use/command-line.md; do
     typed=$(grep -oP '^(tinykv|txn \d+)> \K.*' "$page")
     tinykv <<<"$typed"
   done
@@ -132,6 +132,11 @@ scenario_files() {
   BEFORE='rm users.csv' AFTER='grep Zoë users.csv' run 'export users.csv.*'
   BEFORE='tinykv --keyspace shop delete user/3' AFTER='diff <(tinykv scan) <(tinykv --keyspace shop scan)' \
     run 'export - .*'
+  # Each source program is replaced by its recorded output.
+  cp "$SOURCES"/e74a79e8/cmd/tinykv/tests/files/etcdctl.json .
+  printf 'p\tAda\n' >postgres.txt
+  AFTER='tinykv get a | grep Users' run 'etcdctl .* import -' 'etcdctl .* json=cat etcdctl.json'
+  AFTER='tinykv get p | grep -x Ada' run 'psql .* postgres' 'psql .* tinykv=<postgres.txt tinykv'
   # aacd2bc2 documents these inputs without a command line.
   AFTER='tinykv get a | grep -x x' attempt succeeds "echo a,1,x | tinykv import - --value-column 3"
   printf 'key\tvalue\nb\t"two\nlines"\n' >quoted.tsv
@@ -159,6 +164,7 @@ scenario_backup() {
   restore 'restore /[^ ]+( --(backup|from|skip).*)?'
   restore 'restore .* --keyspace shop' shop
   restore 'restore .* --as shop-monday' shop-monday
+  restore 'restore .* --as monday' monday
   rm -r backup/week-01
   run 'backup /.* backup.key'
   run 'backup --verify /.* backup.key'
@@ -192,6 +198,7 @@ scenario_s3() {
   for _ in {1..10}; do run 'backup s3:.* --keep .*'; done
   run 'backup --verify s3:.*'
   restore 'restore s3:.*'
+  run 'backup s3:.* --keep-daily .*'
 }
 
 scenario_placement() {
@@ -260,6 +267,21 @@ scenario_deploy() {
   run 'member remove s2'
 }
 
+# A deployment with TLS, from the configuration files of e74a79e8's manual.
+scenario_configured() {
+  local page=$SOURCES/e74a79e8/docs/operate/deploy.md
+  tinykv-ctl certificates certs --host 10.0.0.1 --host 10.0.0.2
+  export TINYKV_SCHEDULER=10.0.0.1:2379 TINYKV_CA_PATH=certs/ca.pem
+  export TINYKV_CERT_PATH=certs/operator.pem TINYKV_KEY_PATH=certs/operator-key.pem
+  sed -n '/^ *name = "s1"/,/key-path/p' "$page" >scheduler.toml
+  sed -n '/^ *\[server\]/,/key-path/p' "$page" >store.toml
+  UNTIL='is_member s1' each start_and_stop 'scheduler.toml --data-dir data/scheduler-new'
+  UNTIL='is_member s1' each start '--config scheduler.toml'
+  sed -i 's/"s1"/"s2"/; s/10.0.0.1/10.0.0.2/; s,data/,s2/,' scheduler.toml
+  UNTIL='is_member s2' each start 'scheduler.toml --join .*'
+  UNTIL='id_of 10.0.0.1:20180' each start 'server --config store.toml'
+}
+
 scenario_join() {
   export TINYKV_SCHEDULER=10.0.0.1:2379
   UNTIL='is_member s1' each start '--name s1 .*scheduler-new .*'
@@ -308,6 +330,7 @@ scenario_tls() {
 
 scenario_start() {
   printf '[storage]\ndata-dir = "data/store"\n' >store.toml
+  echo 'name = "s1"' >scheduler.toml
   run '--print-config'
   UNTIL='listens 127.0.0.1:20160' each start_and_stop '--standalone .*'
   UNTIL='listens 127.0.0.1:2379' each start_and_stop 'scheduler (--manual|--location-labels .+)'

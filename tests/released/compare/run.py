@@ -1,6 +1,6 @@
 """Runs the commands of the released manuals, and the released tests of the command-line tools, on today's programs.
 
-The programs are those in TINYKV_PROGRAMS, by default target/debug. Fails on a difference that
+The programs are those in TINYKV_PROGRAMS, by default target/release. Fails on a difference that
 tests/released/command-exceptions.txt does not list, and on a listed one that no longer occurs.
 """
 
@@ -21,7 +21,7 @@ ROOT = HERE.parents[2]
 BUILT = ROOT / "target/released"
 LOGS = BUILT / "logs"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-PROGRAMS = Path(os.environ.get("TINYKV_PROGRAMS", TARGET / "debug")).resolve()
+PROGRAMS = Path(os.environ.get("TINYKV_PROGRAMS", TARGET / "release")).resolve()
 # A job has a private network and private processes: the manuals' addresses reach only its own cluster, and no
 # process outlives it. The timeout only ends a job that hangs.
 ISOLATE = [
@@ -57,14 +57,15 @@ def released_tests(releases: list[str], work: Path) -> list[Job]:
             jobs.append(Job(f"{release}/missing", ["sh", "-c", remedy], work))
             continue
         # Some tests derive their scratch directory from their own path.
-        copy = work / release / "target/quick/deps"
+        copy = work / release / "target/debug/deps"
         shutil.copytree(directory, copy)
+        package = next(it for it in ["tests/processes", "server"] if (work / release / it).is_dir())
         for program in sorted(copy.iterdir()):
             for test in re.findall(r"^(.*): test$", output(program, "--list"), re.MULTILINE):
                 name = test if program.name == "processes" else f"{program.name}::{test}"
                 if name.startswith(prefixes):
                     command: list[str | Path] = [program, "--exact", test, "--nocapture", "--include-ignored"]
-                    jobs.append(Job(f"{release}/{name}", command, work / release / "server"))
+                    jobs.append(Job(f"{release}/{name}", command, work / release / package))
     return jobs
 
 
@@ -87,7 +88,7 @@ def run(job: Job) -> str:
 
 
 def marked(mark: str, log: str) -> list[str]:
-    return re.findall(rf"^{mark} (?:server/tests/processes/)?(.*)", log, re.MULTILINE)
+    return re.findall(rf"^{mark} (?:(?:server|tests/processes)/tests/processes/)?(.*)", log, re.MULTILINE)
 
 
 def manual_commands(xtask: str, source: Path) -> list[list[str]]:
@@ -168,7 +169,7 @@ def main() -> None:
     arguments = parser.parse_args()
     for name in ["tinykv", "tinykv-ctl", "tinykv-scheduler", "tinykv-server"]:
         if not (PROGRAMS / name).is_file():
-            sys.exit(f"error: {PROGRAMS / name} is missing; run `make build`, or set TINYKV_PROGRAMS")
+            sys.exit(f"error: {PROGRAMS / name} is missing; run `make build OPTIMIZE=1`, or set TINYKV_PROGRAMS")
     os.environ["TINYKV_PROGRAMS"] = str(PROGRAMS)
     if failure := marked("DIFFERENCE", run(Job("namespaces", ["true"], ROOT))):
         sys.exit(f"error: cannot create a private network; allow user namespaces and install iproute2: {failure[0]}")

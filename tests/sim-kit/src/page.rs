@@ -85,6 +85,7 @@ mod tests {
         </script>";
 
     #[test]
+    #[ignore = "needs Chromium: make test-all PARTS=browser"]
     fn a_browser_shows_clients_and_whole_messages_of_a_run_without_peers() {
         const CLIENT: u64 = 1_000_003;
         let request = format!("prewrite {}", ["a long key"; 30].join(", "));

@@ -118,7 +118,7 @@ pub fn scheduler_binary() -> PathBuf {
     program("tinykv-scheduler")
 }
 
-/// A program in the directory `TINYKV_PROGRAMS`, through which benchmarks and long tests run those of `make build`. By default,
+/// A program in the directory `TINYKV_PROGRAMS`, through which benchmarks and long tests run the release programs. By default,
 /// the one that cargo built next to these tests.
 pub fn program(name: &str) -> PathBuf {
     let path = match std::env::var_os("TINYKV_PROGRAMS") {
@@ -127,7 +127,7 @@ pub fn program(name: &str) -> PathBuf {
     };
     assert!(
         path.exists(),
-        "{} is missing; run `cargo build --workspace --bin {name}`, or set TINYKV_PROGRAMS to its directory",
+        "{} is missing; run `cargo build --bin {name}`, or set TINYKV_PROGRAMS to its directory",
         path.display()
     );
     path
@@ -146,7 +146,7 @@ fn isolated(program: &Path) -> Command {
     command
 }
 
-/// The output directory of the running test's profile, such as `target/quick`. Cargo tells only the test's own crate.
+/// The output directory of the running test's profile, such as `target/debug`. Cargo tells only the test's own crate.
 pub(crate) fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the running program");
     test.ancestors().nth(2).expect("cargo puts tests and benchmarks into PROFILE/deps").to_owned()

@@ -59,6 +59,7 @@ impl Drop for Server {
 }
 
 #[tokio::test]
+#[ignore = "needs rclone: make test-all PARTS=s3"]
 async fn a_chain_is_resumed_extended_verified_and_restored() {
     let (server, source) = (Server::start(), sample());
     let destination = server.open("s3://bucket/backups/monday/", SECRET);
@@ -82,6 +83,7 @@ async fn a_chain_is_resumed_extended_verified_and_restored() {
 }
 
 #[tokio::test]
+#[ignore = "needs rclone: make test-all PARTS=s3"]
 async fn a_wrong_secret_or_bucket_is_an_error() {
     let (server, source) = (Server::start(), sample());
     let error = back_up(&source, &server.open("s3://bucket/a", "hunter2"), &full()).await.unwrap_err().to_string();
@@ -93,6 +95,7 @@ async fn a_wrong_secret_or_bucket_is_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "needs rclone: make test-all PARTS=s3"]
 async fn an_encrypted_series_is_pruned() {
     let (server, source) = (Server::start(), sample());
     let destination = encryption::with_key(&server.open("s3://bucket/nightly", SECRET), &encryption::new_key());
@@ -109,6 +112,7 @@ async fn an_encrypted_series_is_pruned() {
 }
 
 #[tokio::test]
+#[ignore = "needs rclone: make test-all PARTS=s3"]
 async fn a_write_outlasts_a_minute_of_503() {
     let recovery = std::time::Instant::now() + std::time::Duration::from_secs(60);
     let (destination, statuses) =

@@ -18,6 +18,7 @@ async fn chains_are_started_and_deleted_whole() {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_failure_at_any_write_loses_no_kept_backup_and_the_next_night_is_fresh() {
     let mut failed_prunings = 0;
     for (earlier_nights, writes) in [3, 4].into_iter().flat_map(|nights| (0..70).map(move |writes| (nights, writes))) {

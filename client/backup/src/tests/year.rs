@@ -209,12 +209,14 @@ async fn simulate(seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn one_year_keeps_what_the_operator_meant() {
     // In this seed, a slow clock dates a backup into a month that has ended.
     simulate(4).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=s3"]
 async fn many_years_keep_what_the_operator_meant() {
     let mut failed = Vec::new();
     for seed in 0..40 {

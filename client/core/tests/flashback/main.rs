@@ -172,6 +172,7 @@ fn both_parts_of_a_split_at_the_empty_key_open_again() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_late_request_of_an_interrupted_flashback_leaves_no_part_closed() {
     for (second_steps, loses_record) in (0..14).flat_map(|steps| [(steps, false), (steps, true)]) {
         at_every_step(|case, mut first| {
@@ -252,6 +253,7 @@ fn commit_and_die(case: &Case, kind: Commit, [primary, secondary]: [&'static str
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_transaction_that_commits_during_a_flashback_stays_whole() {
     for kind in [Commit::TwoPhase, Commit::Async, Commit::Pipelined] {
         for (keys, is_repeated) in
@@ -298,6 +300,7 @@ fn a_late_async_commit_does_not_commit_below_a_flashback() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn simultaneous_flashbacks_report_the_truth_and_can_be_finished() {
     let others = [(RANGE, 0, &KEYS[..3], "111"), (RANGE, 1, &KEYS[..3], "222"), (("e", "z"), 1, &KEYS[3..], "2")];
     for ((range, version, keys, expected), steps) in

@@ -109,6 +109,11 @@ impl Bench {
 
     async fn load_and_measure(&self, client: &Client, workloads: Vec<Workload>, records: &Arc<Records>) -> Result<()> {
         eprintln!("{}", self.parameters());
+        if cfg!(unoptimized) {
+            eprintln!(
+                "This is a development build. For the fast one: make stop cluster OPTIMIZE=1; target/release/tinykv bench"
+            );
+        }
         self.load(client, records).await?;
         let mut report = Report::new(self.parameters());
         for workload in workloads {

@@ -66,6 +66,7 @@ fn digest(start: Start, calm: u64, is_search: bool) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn a_port_of_the_reference_solution_has_its_traces_with_and_without_the_cache() {
     let runs = [(1_000_000, false), (1_000_000, true), (1_000_000, true), (1_500_000, true)];
     let digests = |start: Start| runs.map(|(calm, is_search)| digest(start, calm, is_search));
@@ -127,6 +128,7 @@ fn a_looping_program_does_not_outlive_a_killed_tester() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn an_invalid_line_is_quoted_with_its_fault() {
     for (line, id, reason) in [
         ("became \x1b[1mleader", "  P-OUTPUT  ", "`became \u{fffd}[1mleader` to standard output"),
@@ -157,6 +159,7 @@ fn a_command_that_does_not_speak_the_protocol_fails_the_check() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn nondeterminism_is_told_from_shared_state() {
     report(ELECTION, "uses_own_randomness", &[], &["  REPLAY  ", "not deterministic", "it once wrote"]);
     report(ELECTION, "shares_a_counter", &[], &["  P-STATE  ", "shares state between nodes"]);
@@ -174,16 +177,19 @@ fn a_node_restarts_in_another_process() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn state_that_survives_a_crash_in_memory_is_reported() {
     report("m3_survives_power_failures_raft", "survives_in_memory", &[], &["  P-STATE  ", "across a simulated crash"]);
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn state_that_survives_a_crash_in_a_file_is_reported() {
     report("m3_survives_power_failures_raft", "survives_in_a_file", &[], &["got the same calls twice", "file"]);
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn a_bug_is_shrunk_and_its_commands_name_the_program() {
     let variables = [("SEEDS", "0..50"), ("SHRINK", "1")];
     report(
@@ -195,6 +201,7 @@ fn a_bug_is_shrunk_and_its_commands_name_the_program() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=languages"]
 fn the_limit_on_memory_holds() {
     report("m4_bounded_space_rpc", "keeps_every_request", &[], &["  C-SPACE  ", "the server's memory"]);
 }

@@ -175,12 +175,11 @@ fn workspace_manifest(text: &str, files: &Files) -> Result<String> {
         let with_options = format!("\n{package} = {{ workspace");
         members.iter().any(|text| [&dependency, &with_options, &name].iter().any(|part| text.contains(*part)))
     };
-    // The patch is for RocksDB, which the track does not use.
-    manifest.remove("patch");
     let workspace = table(&mut manifest, "workspace").map_err(invalid)?;
     if let Some(Value::Array(listed)) = workspace.get_mut("members") {
         listed.retain(|member| member.as_str().is_some_and(|path| files.contains_key(&format!("{path}/Cargo.toml"))));
     }
+    workspace.remove("default-members");
     workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
     table(workspace, "dependencies").map_err(invalid)?.retain(|package, _| is_named(package));
     table(&mut manifest, "profile").map_err(invalid)?.retain(|name, _| PROFILES.contains(&name));

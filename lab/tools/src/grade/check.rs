@@ -16,8 +16,8 @@ use crate::{
     tree,
 };
 
-/// A correct submission against the last released handout.
-const RELEASED: &str = "tests/released/a00e504a/submission.tar.xz";
+/// The releases for which `tests/released` has a correct submission against the last partial handout.
+const RELEASES: [&str; 2] = ["a00e504a", "e74a79e8"];
 
 /// Grades the guided projects with these ids, or all.
 pub fn run(mut ids: Vec<String>) -> Result<()> {
@@ -26,6 +26,7 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     }
     let (editions, scratch) = (Editions::new(tree::root(), None)?, tree::Scratch::claim("editions")?);
     let (class, grades) = (scratch.join("class"), scratch.join("grades"));
+    tree::remove(&class)?;
     tree::remove(&grades)?;
     let labs = &editions.course(Edition::Full)?.labs;
     let total = ids.iter().map(|id| Ok(labs.any_project(id)?.points())).sum::<Result<u32>>()?;
@@ -34,17 +35,20 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
         ("first-loose", Edition::First),
         ("full", Edition::Full),
         ("partial", Edition::Partial),
-        ("released", Edition::Partial),
     ];
-    for (name, edition) in &students[..4] {
+    for (name, edition) in &students {
         hand_in(editions.course(*edition)?, &Pieces::new(), &class.join(name))?;
     }
-    fs::copy(tree::root().join(RELEASED), class.join("released.tar.xz")).map_err(at(RELEASED))?;
+    for release in RELEASES {
+        let archive = tree::root().join(format!("tests/released/{release}/submission.tar.xz"));
+        fs::copy(&archive, class.join(format!("released-{release}.tar.xz"))).map_err(at(&archive))?;
+    }
     let loose = class.join("first-loose");
     for name in editions.course(Edition::First)?.markers.names() {
         fs::rename(loose.join(name), loose.join(name.replace('/', "-"))).map_err(at(name))?;
     }
-    for (sheet, (_, edition)) in class::all(&class, &Selection::new(ids.clone(), None), &grades)?.iter().zip(students) {
+    let expected = students.map(|(_, edition)| edition).into_iter().chain(RELEASES.map(|_| Edition::Partial));
+    for (sheet, edition) in class::all(&class, &Selection::new(ids.clone(), None), &grades)?.iter().zip(expected) {
         let title = editions.title(edition);
         if sheet.points != total || sheet.edition.as_ref() != Some(&title) {
             return Err(Error::TestsFailed(format!("expected all points in edition {title}:\n{sheet}")));

@@ -137,8 +137,15 @@ fn check_supervision(tally: &mut Tally) -> Result<()> {
 fn check_rust(file: &Path, targets: &Targets, tally: &mut Tally) -> Result<()> {
     let variables = targets.names.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     let (name, package) = ("hostile".to_owned(), tree::root().to_owned());
-    let program =
-        Program { name, file: file.to_owned(), package, locked_in: true, variables, guard: Default::default() };
+    let program = Program {
+        name,
+        file: file.to_owned(),
+        package,
+        locked_in: true,
+        variables,
+        flags: &[],
+        guard: Default::default(),
+    };
     let outcome = single::run(&program, "behaves", LIMIT)?;
     tally.record("Rust: a correct test passes", outcome.passed, &outcome.output);
     for &(name, reasons) in RUST {
@@ -154,6 +161,7 @@ fn check_rust(file: &Path, targets: &Targets, tally: &mut Tally) -> Result<()> {
 /// Checks that a failure of the launcher is an error, and that a test cannot imitate one.
 fn check_failures(file: &Path, tally: &mut Tally) -> Result<()> {
     let program = |file| Program {
+        flags: &[],
         guard: Default::default(),
         name: "hostile".to_owned(),
         file,

@@ -59,6 +59,7 @@ pub(super) fn tester(file: PathBuf, toolchain: &Toolchain, solution: &Job) -> Re
         package,
         locked_in: true,
         variables,
+        flags: &[],
         guard: Default::default(),
     })
 }

@@ -54,7 +54,7 @@ pub fn run(releases: &[String]) -> Result<()> {
             print!("{}", upgrade::run(&release, &work)?);
         }
         run("test ! -e lab/kept && cargo fmt --all --check")?;
-        run("cargo check --quiet --locked --profile quick --workspace --all-targets 2>&1 | (! grep .)")?;
+        run("cargo check --quiet --locked --workspace --all-targets 2>&1 | (! grep .)")?;
         solve(&work, &markers, &projects[solved..])?;
         run("cargo fmt --all")?;
         // The cluster tests of earlier projects have passed with all their seeds already.
@@ -96,7 +96,7 @@ fn shell(line: &str, work: &Path, build: &Path) -> Result<()> {
     let mut bash = tree::command("bash");
     bash.current_dir(work).env("CARGO_TARGET_DIR", build).env_remove("MAKEFLAGS").env_remove("MAKELEVEL");
     // The simulators run only a few seeds here, so their compile time is what counts.
-    bash.env("CARGO_PROFILE_DEV_OPT_LEVEL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
+    bash.env("CARGO_PROFILE_OPTIMIZED_OPT_LEVEL", "0");
     let output = bash.args(["-o", "pipefail", "-c", &format!("exec 2>&1; {line}")]).output().map_err(at("bash"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     match output.status.success() {

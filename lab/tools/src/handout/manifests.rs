@@ -118,8 +118,6 @@ pub fn workspace(files: &Texts, used: &BTreeSet<String>, profiles: &[&String]) -
     retain_strings(&mut top["workspace"]["members"], |path| files.contains_key(&format!("{path}/Cargo.toml")));
     retain(top, &["workspace"], |key, _| key != "exclude" && key != "default-members");
     retain(top, &["workspace", "dependencies"], |package, _| used.contains(package));
-    // The patch is for RocksDB.
-    retain(top, &[], |key, _| key != "patch");
     retain(top, &["profile"], |name, _| profiles.iter().any(|it| *it == name));
     Ok(manifest.to_string())
 }

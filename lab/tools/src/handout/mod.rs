@@ -185,11 +185,7 @@ fn without_withheld(labs: &Labs, help: Help) -> Result<Snapshot> {
     }
     files.edit("Cargo.toml", |text| Ok(without_design_track(text)))?;
     files.edit(".gitignore", |text| Ok(text.split_inclusive('\n').filter(|line| !mentions(line, words)).collect()))?;
-    files.edit("tests/tiers.toml", |text| {
-        // A line of an array goes alone, without the table around it.
-        let is_named = |line: &&str| line.starts_with("    \"") && mentions(line, words);
-        Ok(without_words(&text.split_inclusive('\n').filter(|line| !is_named(line)).collect::<String>(), words))
-    })?;
+    files.edit("tests/tiers.toml", |text| Ok(without_words(text, words)))?;
     for (_, text) in files.texts.iter_mut().filter(|(name, _)| name.ends_with(".md") || *name == "Makefile") {
         // Two targets of both tracks take this variable of the design track.
         *text = without_words(text, words).replace(" GIVEN=raft", "");

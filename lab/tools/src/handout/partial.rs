@@ -90,7 +90,7 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     files.texts.insert("README.md".to_owned(), readme.replace("{projects}", &ids.join(", ")));
     files.edit("labs.toml", |text| manifests::labs(text, later))?;
     files.edit(".cargo/config.toml", |text| {
-        Ok(without_words(&text.replace(" --features upkeep", ""), &["ROCKSDB_".to_owned()]))
+        Ok(without_words(&text.replace("--bin xtask --features upkeep", "-p xtask"), &["ROCKSDB_".to_owned()]))
     })?;
 
     let types = ungraded::types(files.texts.iter().filter(|(name, _)| name.ends_with(".rs")).map(|(_, code)| code));

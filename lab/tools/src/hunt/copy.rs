@@ -45,7 +45,7 @@ pub fn touch_changed(root: &Path) -> Result<()> {
     catalogue::pack(&record, &digests)
 }
 
-/// Copies the build of a profile, without its test programs and the incremental state, which is tied to its path.
+/// Copies the build of a profile, without its programs but xtask, and the incremental state, which is tied to its path.
 pub fn build(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -54,7 +54,10 @@ pub fn build(from: &Path, to: &Path) -> io::Result<()> {
         let (copy, extension) = (to.join(&name), source.extension().unwrap_or_default());
         let is_in_deps = from.ends_with("deps");
         let is_shared = is_in_deps && (extension == "rlib" || extension == "rmeta");
-        let is_program = is_in_deps && extension.is_empty() && !name.to_string_lossy().starts_with("xtask-");
+        let is_program = (is_in_deps || from.ends_with("debug"))
+            && metadata.is_file()
+            && extension.is_empty()
+            && !name.to_string_lossy().starts_with("xtask");
         if is_program || name == "incremental" {
             continue;
         }

@@ -139,7 +139,7 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
     catalogue::pack(&copy.join(CURRENT), &None::<Group>)?;
     copy::sources(root, &names, &copy, &if own.is_none() { planted } else { Default::default() })?;
     let profiles = group.cargo.windows(2).filter(|pair| pair[0] == "--profile").map(|pair| pair[1].as_str());
-    for profile in BTreeSet::from_iter(profiles.chain(["quick"])) {
+    for profile in BTreeSet::from_iter(profiles.chain(["debug"])) {
         copy::build(&tree::target().join(profile), &copy.join("target").join(profile)).map_err(at(out))?;
     }
     // The compiler's incremental state does not survive a copy. This level halves the build, and runs as fast.

@@ -74,5 +74,13 @@ fn this_program() -> Result<Program> {
     let (file, package) = (env::current_exe().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
     // Each call of the student's program has its own timeout.
     let guard = guard::Guard { stall: None, memory: Some(guard::MEMORY) };
-    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables: Vec::new(), guard })
+    Ok(Program {
+        name: "tinykv-tester".to_owned(),
+        file,
+        package,
+        locked_in: false,
+        variables: Vec::new(),
+        flags: &[],
+        guard,
+    })
 }

@@ -38,6 +38,8 @@ pub struct Program {
     pub locked_in: bool,
     /// Variables that it is given, and their values.
     pub variables: Vec<(String, String)>,
+    /// Further flags of libtest, with which its tests run.
+    pub flags: &'static [&'static str],
     /// When its tests are stopped early.
     pub(crate) guard: Guard,
 }
@@ -167,7 +169,7 @@ impl Runner {
             if let (Some(file), true) = (message.executable, message.profile.test) {
                 let package = message.manifest_path.parent().map(Path::to_owned).unwrap_or_default();
                 let (locked_in, guard) = (self.locked_in, Guard::default());
-                programs.push(Program { name, file, package, locked_in, variables: Vec::new(), guard });
+                programs.push(Program { name, file, package, locked_in, variables: Vec::new(), flags: &[], guard });
             }
         }
         drop(progress);

@@ -52,7 +52,7 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
     let mut child = {
         let mut command = program.command();
         // With a single thread the test would run on the main one, whose stack is larger.
-        command.args(["--exact", path, "--nocapture", "--test-threads", "2"]);
+        command.args(["--exact", path, "--nocapture", "--test-threads", "2"]).args(program.flags);
         command.env("RUST_BACKTRACE", "0").stdout(writer.try_clone().map_err(failed)?).stderr(writer);
         command.envs(program.guard.stall.map(|_| (guard::HEARTBEAT, "1")));
         command.spawn().map_err(failed)?
@@ -141,7 +141,7 @@ mod tests {
         assert!(shell.status().unwrap().success());
         let (file, package) = (directory.path().join("test"), directory.path().to_owned());
         let variables = crate::scoring::Scoring::Harm.variables();
-        let program = Program { name: String::new(), file, package, locked_in: false, variables, guard };
+        let program = Program { name: String::new(), file, package, locked_in: false, variables, flags: &[], guard };
         run(&program, "test", Duration::from_secs(if script.contains("HEARTBEAT") { 2 } else { 20 })).unwrap()
     }
 

@@ -60,6 +60,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn a_client_that_replays_all_changes_has_what_a_reader_finds(steps in steps()) {
         let mut world = World::new();
         for step in steps {

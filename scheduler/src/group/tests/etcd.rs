@@ -218,6 +218,7 @@ fn run(seed: u64, size: u64) -> (usize, u64) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=placement"]
 fn writes_leases_and_watches_survive_the_schedulers() {
     let (mut writes, mut elections) = (0, 0);
     for seed in 0..40 {

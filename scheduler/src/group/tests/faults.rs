@@ -104,6 +104,7 @@ fn run(world: World, disturb: fn(&mut World)) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn nothing_is_given_out_twice_and_nothing_acknowledged_is_lost() {
     let mut answers = 0;
     for seed in 0..60 {
@@ -115,6 +116,7 @@ fn nothing_is_given_out_twice_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=placement"]
 fn the_same_holds_with_suspends_and_with_disks_and_links_of_any_speed() {
     let seeds = std::env::var("SCHEDULER_SEEDS").map_or(12, |count| count.parse().unwrap());
     let run = |seed: u64| {

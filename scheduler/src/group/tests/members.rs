@@ -123,6 +123,7 @@ fn under_load(world: &Arc<Mutex<World>>, clients: &mut Clients, what: &str, mut 
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn members_come_and_go_while_clients_ask() {
     let mut answers = 0;
     for seed in 0..20 {

@@ -36,6 +36,7 @@ fn leadership(world: &mut World) -> (u64, u64) {
 
 /// L-PARTITION for the schedulers. The rest of the 15 s is for the stores to find the new leader.
 #[test]
+#[ignore = "slow: make test-all PARTS=placement"]
 fn leadership_moves_to_a_member_that_all_stores_reach_and_stays_there() {
     for seed in 0..40 {
         let size = [3, 5][seed as usize % 2];

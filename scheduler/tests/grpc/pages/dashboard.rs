@@ -42,6 +42,7 @@ fn wait_for_update(browser: &mut Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn the_mouse_reaches_every_control() {
     let scheduler = with_reports().await;
     let kind = OperatorKind::TransferLeader as i32;
@@ -96,6 +97,7 @@ async fn the_mouse_reaches_every_control() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn every_shortcut_works_and_a_lost_scheduler_is_reported() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "") else { return };
@@ -130,6 +132,7 @@ async fn every_shortcut_works_and_a_lost_scheduler_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn bounds_are_shown_and_found_as_users_keys() {
     let scheduler = with_reports().await;
     let markup = format!("z{MARKUP}");
@@ -179,6 +182,7 @@ async fn bounds_are_shown_and_found_as_users_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn a_keyspace_is_named_and_searched_without_its_prefix() {
     let (scheduler, _) = with_stores().await;
     assert_eq!(call(&scheduler, "POST", "", json!({ "name": "shop" })).await.0, 200);
@@ -213,6 +217,7 @@ async fn a_keyspace_is_named_and_searched_without_its_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn versions_are_shown_and_a_mix_is_pointed_out() {
     let scheduler = with_reports().await;
     let (client, own) = (scheduler.scheduler_client().await, program::version());
@@ -234,6 +239,7 @@ async fn versions_are_shown_and_a_mix_is_pointed_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn a_region_without_a_quorum_loses_the_colour_of_its_running_leader() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "#region=1") else { return };
@@ -252,6 +258,7 @@ async fn a_region_without_a_quorum_loses_the_colour_of_its_running_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn an_unused_label_is_listed_but_is_not_a_repair() {
     let scheduler = with_reports().await;
     let labels = ["zone", "disk"].map(|key| StoreLabel { key: key.into(), value: "a".into() });
@@ -262,6 +269,7 @@ async fn an_unused_label_is_listed_but_is_not_a_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn a_browser_that_reaches_only_a_follower_is_told_the_leader() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "") else { return };

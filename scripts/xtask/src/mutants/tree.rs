@@ -11,6 +11,9 @@ use crate::error::{Error, Result, ToolError};
 use crate::tree;
 use crate::verdict::{self, Verdict};
 
+/// The profile of the simulation campaigns.
+const PROFILE: &str = "optimized";
+
 /// See the module.
 pub struct Tree {
     folder: PathBuf,
@@ -64,7 +67,7 @@ impl Tree {
 
     /// What a compiled program prints.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        let output = Command::new(self.target.join("debug").join(program)).args(arguments).output();
+        let output = Command::new(self.target.join(PROFILE).join(program)).args(arguments).output();
         let output = output.map_err(|error| ToolError::Cargo(error.to_string()))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -87,7 +90,7 @@ impl Tree {
         }
         let only_build: Vec<&str> = arguments.iter().copied().chain(["--no-run"]).collect();
         must_succeed(self.cargo(&only_build))?;
-        arguments.push("--");
+        arguments.extend(["--", "--include-ignored"]);
         arguments.extend(tests.names.iter().map(String::as_str));
         let output = self.cargo(&arguments).output().map_err(|error| ToolError::Cargo(error.to_string()))?;
         let output = String::from_utf8_lossy(&output.stdout);
@@ -100,8 +103,9 @@ impl Tree {
 
     fn cargo(&self, arguments: &[&str]) -> Command {
         let mut command = tree::cargo();
-        command.args(arguments).current_dir(&self.folder).stdin(Stdio::null());
-        command.envs([("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_DEV_DEBUG", "0")]);
+        command.args([arguments[0], "--profile", PROFILE]).args(&arguments[1..]);
+        command.current_dir(&self.folder).stdin(Stdio::null());
+        command.env("CARGO_INCREMENTAL", "1");
         command.env("CARGO_TARGET_DIR", &self.target);
         command
     }

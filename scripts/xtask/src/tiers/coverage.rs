@@ -1,4 +1,4 @@
-//! Checks that no test is left out of every tier. `make test` runs this check before its tests.
+//! Checks that no test is left out of every tier. The part `ci` runs this check before its tests.
 //!
 //! The compiled programs list their tests. The sources are read too, to find a test that no program contains: one behind
 //! a feature, in a file that no module declares, or in another workspace.
@@ -7,39 +7,36 @@ use std::{collections::BTreeSet, fs};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-use super::{id, manifest::Tiers};
+use super::{
+    listing::{COMMAND, Label, Test},
+    manifest::{CI, Part, Tiers},
+};
 use crate::{
     error::{Error, Result, at},
-    test_project::Program,
     tree,
 };
 
 /// What the tree contains.
 #[derive(Default)]
 struct Found {
-    /// Ids of the compiled tests.
-    compiled: BTreeSet<String>,
-    /// Ids of those marked `#[ignore]`, which no tier would run.
-    ignored: Vec<String>,
+    /// The compiled tests.
+    compiled: Vec<Label>,
     /// File and function name of the tests that no program contains.
     not_compiled: Vec<(String, String)>,
 }
 
-/// Checks the manifest against all test programs of the workspace.
-pub fn check(tiers: &Tiers, programs: &[Program]) -> Result<()> {
-    let problems = problems(tiers, &find(programs)?);
+/// Checks the manifest against all tests of the workspace.
+pub fn check(tiers: &Tiers, tests: &[Test]) -> Result<()> {
+    let problems = problems(tiers, &find(tests)?);
     if problems.is_empty() { Ok(()) } else { Err(Error::Tiers { problems }) }
 }
 
-fn find(programs: &[Program]) -> Result<Found> {
+fn find(tests: &[Test]) -> Result<Found> {
     let mut found = Found::default();
     let mut functions = BTreeSet::new();
-    for program in programs {
-        for path in program.list(&[])? {
-            functions.insert((program.package.clone(), path.rsplit("::").next().unwrap_or_default().to_owned()));
-            found.compiled.insert(id(program, &path));
-        }
-        found.ignored.extend(program.list(&["--ignored"])?.iter().map(|path| id(program, path)));
+    for Test { program, path, label } in tests {
+        functions.insert((program.package.clone(), path.rsplit("::").next().unwrap_or_default().to_owned()));
+        found.compiled.push(label.clone());
     }
     for file in tree::files()?.iter().filter(|file| file.ends_with(".rs")) {
         let path = tree::root().join(file);
@@ -54,21 +51,23 @@ fn find(programs: &[Program]) -> Result<Found> {
 
 fn problems(tiers: &Tiers, found: &Found) -> Vec<String> {
     let mut problems = Vec::new();
-    for id in found.compiled.iter().filter(|id| !tiers.selections().any(|selection| selection.contains(id))) {
-        problems.push(format!("{id} belongs to no tier: select it under [test], or in a part"));
-    }
-    for id in &found.ignored {
-        problems.push(format!("{id} is marked #[ignore], so no tier runs it: remove the mark and move it to a part"));
+    for test in &found.compiled {
+        if test.part.as_ref().is_some_and(|part| part != CI) && !tiers.parts.iter().any(|part| part.selects(test)) {
+            problems.push(format!(
+                "{} belongs to no tier: its #[ignore] must end in \"{COMMAND}{CI}\", or name a part that selects it",
+                test.id
+            ));
+        }
     }
     let is_covered = |file: &str| tiers.parts.iter().flat_map(|part| &part.sources).any(|path| file.starts_with(path));
     for (file, name) in found.not_compiled.iter().filter(|(file, _)| !is_covered(file)) {
         problems.push(format!(
             "{file}: {name} belongs to no tier, because no test program contains it: declare its module, enable its \
-             feature under [test], or add it to the `sources` of the part that runs it"
+             feature in `workspace`, or add it to the `sources` of the part that runs it"
         ));
     }
-    for selector in tiers.selections().flat_map(|selection| selection.only.iter().chain(&selection.except)) {
-        if !found.compiled.iter().any(|id| id.starts_with(selector)) {
+    for selector in tiers.parts.iter().flat_map(Part::selectors) {
+        if !found.compiled.iter().any(|test| test.id.starts_with(selector)) {
             problems.push(format!("\"{selector}\" matches no test: correct or remove it"));
         }
     }
@@ -111,7 +110,8 @@ mod tests {
     use super::*;
 
     const MANIFEST: &str = r#"
-        test = { cargo = [], only = ["a/"], except = ["a/slow::"] }
+        workspace = []
+        test = {}
         [[part]]
         name = "long"
         about = ""
@@ -119,8 +119,13 @@ mod tests {
         tests = { cargo = [], only = ["a/slow::kept"] }
     "#;
 
+    /// An ignored test is written `ID@PART`.
     fn problems_of(compiled: &[&str], rest: Found) -> Vec<String> {
-        let compiled = compiled.iter().map(|id| (*id).to_owned()).collect();
+        let label = |test: &&str| {
+            let mut words = test.split('@').map(str::to_owned);
+            Label { id: words.next().unwrap(), part: words.next() }
+        };
+        let compiled = compiled.iter().map(label).collect();
         problems(&toml::from_str(MANIFEST).unwrap(), &Found { compiled, ..rest })
     }
 
@@ -130,17 +135,15 @@ mod tests {
 
     #[test]
     fn a_test_that_no_tier_selects_is_reported() {
-        assert_eq!(problems_of(&["a/lib::one", "a/slow::kept"], Found::default()), [""; 0]);
-        for forgotten in ["a/slow::forgotten", "b/lib::new"] {
-            let problems = problems_of(&["a/slow::kept", forgotten], Found::default());
-            assert_only_problem(&problems, &format!("{forgotten} belongs to no tier"));
+        assert_eq!(problems_of(&["a/lib::one", "a/lib::two@ci", "a/slow::kept@long"], Found::default()), [""; 0]);
+        for (id, part) in [("a/slow::forgotten", "long"), ("a/slow::kept_too", "misspelt"), ("a/slow::kept_too", "")] {
+            let problems = problems_of(&["a/slow::kept", &format!("{id}@{part}")], Found::default());
+            assert_only_problem(&problems, &format!("{id} belongs to no tier"));
         }
     }
 
     #[test]
-    fn ignored_and_uncompiled_tests_are_reported() {
-        let ignored = Found { ignored: vec!["a/slow::kept".to_owned()], ..Found::default() };
-        assert_only_problem(&problems_of(&["a/slow::kept"], ignored), "a/slow::kept is marked #[ignore]");
+    fn an_uncompiled_test_is_reported() {
         let not_compiled = ["a/orphan.rs", "other/x.rs"].map(|file| (file.to_owned(), "lost".to_owned())).to_vec();
         let problems = problems_of(&["a/slow::kept"], Found { not_compiled, ..Found::default() });
         assert_only_problem(&problems, "a/orphan.rs: lost belongs to no tier");
@@ -149,7 +152,7 @@ mod tests {
     #[test]
     fn a_selector_that_matches_nothing_is_reported() {
         let problems = problems_of(&["a/lib::one"], Found::default());
-        assert!(problems.len() == 2 && problems.iter().all(|it| it.contains("matches no test")), "{problems:?}");
+        assert_only_problem(&problems, "\"a/slow::kept\" matches no test");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `tests/tiers.toml`: which tests `make test` runs, and the parts of `make test-all`.
+//! `tests/tiers.toml`: the settings of `make test`, and the parts of `make test-all`.
 //!
 //! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`.
 //! A selector is a prefix of ids.
@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, fs};
 
 use serde::Deserialize;
 
+use super::listing::Label;
 use crate::{
     error::{Error, Result, at},
     tree::root,
@@ -15,11 +16,16 @@ use crate::{
 /// The manifest's path in the tree.
 const PATH: &str = "tests/tiers.toml";
 
+/// The part that completes `make test` for every change.
+pub const CI: &str = "ci";
+
 /// The whole file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tiers {
-    /// What `make test` runs.
+    /// Arguments of `cargo test` that build every test of the workspace.
+    pub workspace: Vec<String>,
+    /// How `make test` and the part [`CI`] run their tests.
     pub test: Selection,
     /// The parts of `make test-all`, in order.
     #[serde(rename = "part")]
@@ -34,18 +40,17 @@ pub struct Tiers {
 #[serde(deny_unknown_fields)]
 pub struct Selection {
     /// Arguments of `cargo test` that build the programs.
-    pub cargo: Vec<String>,
-    /// Selectors of the tests to run.
-    pub only: Vec<String>,
-    /// Selectors of tests to leave out of these.
     #[serde(default)]
-    pub except: Vec<String>,
+    pub cargo: Vec<String>,
+    /// Selectors of the tests that a part runs.
+    #[serde(default)]
+    pub only: Vec<String>,
     /// The programs whose tests mostly wait for timeouts, and so run beside the others.
     #[serde(default)]
     pub waiting: Vec<String>,
-    /// Whether the tests start the programs of `make build` instead of those that `cargo` builds with them.
+    /// Whether the tests start the release programs instead of those that `cargo` builds with them.
     #[serde(default)]
-    pub real_programs: bool,
+    pub release_programs: bool,
     /// Environment variables of the tests, unless the caller has set them.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
@@ -69,11 +74,16 @@ pub struct Part {
     pub sources: Vec<String>,
 }
 
-impl Selection {
-    /// Whether the test with this id is selected.
-    pub fn contains(&self, id: &str) -> bool {
-        let matches = |selector: &String| id.starts_with(selector);
-        self.only.iter().any(matches) && !self.except.iter().any(matches)
+impl Part {
+    /// Whether its `tests` include this one. They repeat those that run for every change, but not another part's.
+    pub fn selects(&self, test: &Label) -> bool {
+        let is_available = test.part.as_ref().is_none_or(|part| part == CI || *part == self.name);
+        is_available && self.selectors().any(|selector| test.id.starts_with(selector))
+    }
+
+    /// The selectors of its `tests`.
+    pub fn selectors(&self) -> impl Iterator<Item = &String> {
+        self.tests.iter().flat_map(|tests| &tests.only)
     }
 }
 
@@ -83,11 +93,6 @@ impl Tiers {
         let path = root().join(PATH);
         let text = fs::read_to_string(&path).map_err(at(path))?;
         toml::from_str(&text).map_err(|error| Error::Tiers { problems: vec![error.to_string()] })
-    }
-
-    /// The selection of `make test`, then those of the parts.
-    pub fn selections(&self) -> impl Iterator<Item = &Selection> {
-        [&self.test].into_iter().chain(self.parts.iter().filter_map(|part| part.tests.as_ref()))
     }
 
     /// Whether a test's id, or the one that it had in a release, contains `filter`.

@@ -4,20 +4,22 @@
 //! mostly wait. A run does not stop at a failure, so that one run shows all of them.
 
 mod coverage;
+mod listing;
 mod manifest;
 mod record;
 mod tally;
 
-use std::{env, time::Duration};
+use std::{collections::BTreeSet, env, time::Duration};
 
 use self::{
-    manifest::{Part, Selection, Tiers},
+    listing::{Label, Test},
+    manifest::{CI, Part, Selection, Tiers},
     record::Records,
     tally::Tally,
 };
 use crate::{
     error::{Result, ToolError, at},
-    test_project::{Program, Runner, run_queues},
+    test_project::{Program, run_queues},
     tree,
 };
 
@@ -27,12 +29,29 @@ const LIMIT: Duration = Duration::from_secs(30 * 60);
 /// Runs the tests of `make test`, or, if `filter` is not empty, the tests of any tier whose ids contain it.
 pub fn test(filter: &str) -> Result<()> {
     let tiers = Tiers::load()?;
-    let programs = Runner::here().build(&tiers.test.cargo)?;
-    coverage::check(&tiers, &programs)?;
-    match filter {
-        "" => run_tests(&tiers.test, &programs, |id| tiers.test.contains(id)),
-        _ => run_tests(&tiers.test, &programs, |id| tiers.matches(id, filter)),
+    let mut tests = listing::build(&tiers.test.cargo)?;
+    if filter.is_empty() {
+        return run_tests(&tiers.test, tests, |label| label.part.is_none());
     }
+    // The rest of the workspace is compiled only if the filter may reach it. There, xtask has more tests.
+    let package = filter.split_once('/').map(|(package, _)| package).filter(|package| *package != "xtask");
+    if !tests.iter().any(|test| test.label.id.split('/').next() == package) {
+        eprintln!("building the other packages' tests too; a filter that starts with PACKAGE/ can avoid that");
+        tests = listing::build(&tiers.workspace)?;
+    }
+    run_tests(&tiers.test, tests, |label| tiers.matches(&label.id, filter))
+}
+
+/// The part [`CI`]: the tests of the workspace that `make test` leaves out, and that name no other part.
+fn run_remainder(tiers: &Tiers) -> Result<()> {
+    let quick = listing::build(&tiers.test.cargo)?;
+    let quick: BTreeSet<String> = quick.into_iter().map(|test| test.label.id).collect();
+    let tests = listing::build(&tiers.workspace)?;
+    coverage::check(tiers, &tests)?;
+    run_tests(&tiers.test, tests, |label| match &label.part {
+        Some(part) => part == CI,
+        None => !quick.contains(&label.id),
+    })
 }
 
 /// Runs the named parts of `make test-all`. Without names, runs those that have not passed on this commit.
@@ -47,7 +66,7 @@ pub fn test_all(names: &[String]) -> Result<()> {
     let mut failed = Vec::new();
     for part in parts {
         println!("\n======== {}: {}", part.name, part.about);
-        let passes = || run_part(part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
+        let passes = || run_part(&tiers, part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
         if resumes && records.has_passed(&part.name)? {
             println!("it has passed on this commit; AGAIN=1 repeats it");
         } else if !records.run(&part.name, passes)? {
@@ -71,7 +90,7 @@ pub fn list_parts() -> Result<()> {
     Ok(())
 }
 
-fn run_part(part: &Part) -> Result<()> {
+fn run_part(tiers: &Tiers, part: &Part) -> Result<()> {
     for line in &part.run {
         println!("==> {line}");
         let mut shell = tree::command("bash");
@@ -82,26 +101,27 @@ fn run_part(part: &Part) -> Result<()> {
             return Err(ToolError::TestsFailed(format!("`{line}` failed")).into());
         }
     }
+    if part.name == CI {
+        return run_remainder(tiers);
+    }
     let Some(selection) = &part.tests else { return Ok(()) };
     println!("==> cargo test {}", selection.cargo.join(" "));
-    run_tests(selection, &Runner::here().build(&selection.cargo)?, |id| selection.contains(id))
+    run_tests(selection, listing::build(&selection.cargo)?, |label| part.selects(label))
 }
 
-fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&str) -> bool) -> Result<()> {
+fn run_tests(selection: &Selection, compiled: Vec<Test>, is_chosen: impl Fn(&Label) -> bool) -> Result<()> {
     let unset = selection.env.clone().into_iter().filter(|(name, _)| env::var_os(name).is_none());
     let mut variables: Vec<(String, String)> = unset.collect();
-    if selection.real_programs {
-        let directory = tree::root().join(tree::target()).join("debug").display().to_string();
+    if selection.release_programs {
+        let directory = tree::root().join(tree::target()).join("release").display().to_string();
         // `server::ctl::recover_scheduler` looks for its program on the PATH.
         variables.push(("PATH".to_owned(), format!("{directory}:{}", env::var("PATH").unwrap_or_default())));
         variables.push(("TINYKV_PROGRAMS".to_owned(), directory));
     }
     let mut tests = Vec::new();
-    for program in programs {
-        let mut program = program.clone();
-        program.variables.clone_from(&variables);
-        let paths = program.list(&[])?.into_iter().filter(|path| is_chosen(&id(&program, path)));
-        tests.extend(paths.map(|path| (program.clone(), path)));
+    for Test { mut program, path, .. } in compiled.into_iter().filter(|test| is_chosen(&test.label)) {
+        (program.variables, program.flags) = (variables.clone(), &["--include-ignored"]);
+        tests.push((program, path));
     }
     if tests.is_empty() {
         return Err(ToolError::TestsFailed(
@@ -109,7 +129,6 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
         )
         .into());
     }
-    tests.sort_by_key(|(program, path)| id(program, path));
     let mut tally = Tally::new(&tests);
     let (waiting, computing) = tests.into_iter().partition(|(program, _)| selection.waiting.contains(&program.name));
     run_queues(vec![waiting, computing], LIMIT, |program, path, outcome| tally.add(program, &path, &outcome))?;

@@ -21,6 +21,7 @@ impl slog::Drain for Warnings {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn each_step_of_joining_outlasts_a_scheduler_outage() {
     let listener = scheduler::shell::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

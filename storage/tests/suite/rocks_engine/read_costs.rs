@@ -9,6 +9,7 @@ use storage::{Cf, Durability, Engine, Modify, mvcc::Key};
 use super::read_matrix::{HISTORIES, Protocol, Table, may_grow, reads_after, row, run, steps};
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn engine_steps_do_not_grow_with_the_history() {
     let mut grown = Vec::new();
     for history @ (name, _) in HISTORIES {

@@ -345,6 +345,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 4096, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn every_answer_is_that_of_the_model(steps in prop::collection::vec(step(), 1..60)) {
         let mut world = World::new();
         steps.iter().for_each(|step| world.step(step));

@@ -13,7 +13,8 @@ const PROJECTS: [&str; 3] = ["2b", "2c", "3b"];
 /// Measures both.
 pub fn run(report: &mut Report) {
     let campaign = ["--seeds", SEEDS, "--stores", "5", "--fault-seconds", "9", "--threads", "1"];
-    let output = cargo(&["run", "-q", "-p", "test-raftstore", "--bin", "sim", "--"], &campaign);
+    let output =
+        cargo(&["run", "-q", "--profile", "optimized", "-p", "test-raftstore", "--bin", "sim", "--"], &campaign);
     let seeds = output.lines().last().and_then(|line| line.split(" seeds/s").next()?.rsplit(' ').next()?.parse().ok());
     let seeds: f64 = seeds.unwrap_or_else(|| panic!("the simulator's output has no seeds/s figure:\n{output}"));
     report.push(
@@ -24,7 +25,7 @@ pub fn run(report: &mut Report) {
     );
 
     // What the tests need is compiled before their time runs.
-    let test_project = ["run", "-q", "--profile", "quick", "-p", "xtask", "--", "test-project"];
+    let test_project = ["run", "-q", "-p", "xtask", "--", "test-project"];
     cargo(&test_project, &[PROJECTS[0]]);
     let mut all = Duration::ZERO;
     for project in PROJECTS {

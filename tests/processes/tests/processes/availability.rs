@@ -35,6 +35,7 @@ async fn writes_succeed_again_after_the_leader_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn an_orderly_stop_keeps_data_and_exits_with_0() {
     let mut cluster = Cluster::start().await;
     let client = cluster.raw_client().await;
@@ -67,6 +68,7 @@ async fn an_orderly_stop_keeps_data_and_exits_with_0() {
 
 /// The stores that follow never come to their election timeout: the one that stops tells another one to lead.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 #[expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
 async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() {
     let mut cluster = Cluster::start().await;
@@ -114,6 +116,7 @@ async fn wait_replicated(cluster: &Cluster, store: usize) {
 
 /// Whoever restarts, dies or votes: nobody needs the scheduler for an election, or for a start.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn elections_and_restarts_do_not_wait_for_the_scheduler() {
     let mut cluster = Cluster::start().await;
     let peers = retry("the region's peers", || rpc::peers_of(cluster.scheduler_addr(), b"scheduler/")).await;
@@ -154,6 +157,7 @@ async fn elections_and_restarts_do_not_wait_for_the_scheduler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn writes_go_on_while_the_scheduler_is_away() {
     let mut cluster = Cluster::start().await;
     let client = cluster.raw_client().await;
@@ -201,6 +205,7 @@ async fn write_until(client: RawClient, stop: Arc<AtomicBool>, written: Arc<Atom
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 #[expect(clippy::disallowed_methods, reason = "the write without a quorum must give up")]
 async fn two_stores_down_means_no_writes_and_one_back_means_writes() {
     let mut cluster = Cluster::start().await;

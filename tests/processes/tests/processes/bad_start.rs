@@ -181,6 +181,7 @@ async fn the_schedulers_data_folder_has_one_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn folders_of_other_clusters_and_stores_and_half_folders_are_refused() {
     let mut one = Cluster::start().await;
     let mut other = Cluster::prepare(Options::default().stores(1));

@@ -102,6 +102,7 @@ fn histories(cluster: &Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn money_is_neither_made_nor_lost_when_stores_are_killed() {
     let mut cluster = Cluster::start().await;
     run(&cluster, &["region", "split", "--txn", "account/4"]);

@@ -128,6 +128,7 @@ impl Secured {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
     let cluster = Secured::start();
     let folder = cluster.certificates.clone();

@@ -105,6 +105,7 @@ fn write(client: &Client, stop: &Arc<AtomicBool>) -> Vec<JoinHandle<()>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_replica_equals_the_store_while_regions_split_and_stores_die() {
     let mut cluster = Cluster::start().await;
     let client = crate::own_client::connect_with_defaults(&cluster).await;
@@ -139,6 +140,7 @@ async fn a_replica_equals_the_store_while_regions_split_and_stores_die() {
 
 /// A client that is gone leaves locks behind. Nobody else comes upon them, and the feed does not wait for ever.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn locks_of_the_dead_do_not_hold_a_feed_up() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
@@ -163,6 +165,7 @@ async fn locks_of_the_dead_do_not_hold_a_feed_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transaction() {
     use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest};
 
@@ -247,6 +250,7 @@ fn single_store() -> Options {
 
 /// There are more regions than a stream's request queue, or a round of resolved timestamps, can hold.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_feed_of_many_regions_survives_mass_splits_and_a_restart() {
     let mut cluster = Cluster::start_with(single_store()).await;
     let client = crate::own_client::connect_with_defaults(&cluster).await;
@@ -266,6 +270,7 @@ async fn a_feed_of_many_regions_survives_mass_splits_and_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stalled_consumers_that_repeat_requests_do_not_starve_others() {
     let config = "[server]\nfeed-memory = \"1MiB\"\n[raftstore]\nmax-entry-size = \"256KiB\"\n";
     let cluster = Cluster::start_with(single_store().store_config(config)).await;
@@ -315,6 +320,7 @@ async fn subscribe(address: &str, request: ChangeDataRequest) -> (Vec<(LogType, 
 
 /// What is sent to them at first waits until they read, and has no thread meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn subscribers_who_do_not_read_leave_scans_to_others() {
     let cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.client().await;

@@ -84,6 +84,7 @@ async fn the_benchmark_deletes_its_records_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_command_releases_its_locks_before_it_exits() {
     let cluster = Cluster::start_with_stable_leaders().await;
     // A transaction in one region would commit in one phase, without locks.

@@ -91,6 +91,7 @@ async fn accept_loss(cluster: &mut Cluster, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn restoring_a_missing_raft_file_is_enough() {
     for pattern in [".sst", "MANIFEST"] {
         let mut cluster = cluster().await;
@@ -102,6 +103,7 @@ async fn restoring_a_missing_raft_file_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn restoring_a_corrupted_sst_file_is_enough() {
     let mut cluster = cluster().await;
     let intact = [0, 1, 2].map(|store| {
@@ -125,6 +127,7 @@ async fn restoring_a_corrupted_sst_file_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn the_last_store_continues_without_its_log_once_the_others_are_removed() {
     let mut cluster = cluster().await;
     remove_from_logs(&cluster, ".sst");
@@ -140,6 +143,7 @@ async fn the_last_store_continues_without_its_log_once_the_others_are_removed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn with_consent_the_highest_applied_state_continues() {
     let mut cluster = cluster().await;
     (1..3).for_each(|store| cluster.start_store(store));
@@ -152,6 +156,7 @@ async fn with_consent_the_highest_applied_state_continues() {
 
 /// As in an archive of a running cluster, the parts have different ages: the log, both engines, or all is older.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn with_consent_a_copy_of_a_running_cluster_continues() {
     let (mut cluster, copies) = (cluster().await, folder());
     let parts = [(0, "raft"), (1, "raft"), (1, "kv"), (2, "")]

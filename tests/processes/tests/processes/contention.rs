@@ -16,6 +16,7 @@ use crate::transactions::key;
 const BOUND: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn at_several_stores() {
     let mut cluster = Cluster::start().await;
     let client = cluster.txn_client().await;

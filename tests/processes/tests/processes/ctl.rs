@@ -135,6 +135,7 @@ async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_limited_certificate_inspects_exports_and_backs_up_its_own_keyspace_only() {
     let cluster = Secured::start();
     let call = |certificate, line: &str| {

@@ -69,6 +69,7 @@ async fn write(client: &RawClient, round: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
     let mut cluster = Cluster::start_with(Options::default().store_config(SETTINGS)).await;
     run(&cluster, &["region", "split", "00700"]);
@@ -122,6 +123,7 @@ fn flip(engine: &Path, value: &[u8]) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_sole_copy_keeps_its_corrupted_wal_until_the_loss_is_accepted() {
     let scheduler_args = vec!["--max-replicas=1".to_owned()];
     let mut cluster =

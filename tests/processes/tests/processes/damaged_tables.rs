@@ -222,18 +222,21 @@ async fn is_healed(api: Api, part: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_leader_whose_table_is_damaged_is_rebuilt_while_clients_go_on() {
     is_healed(Api::Raw, 0.5).await;
 }
 
 /// They are in the column family that RocksDB itself cannot do without.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn long_values_of_transactions_are_rebuilt_like_others() {
     is_healed(Api::Transactional, 0.5).await;
 }
 
 /// RocksDB looks there to find the place of new tables: the new replica has to wait until the file is gone.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_table_that_is_damaged_where_it_begins_is_no_obstacle() {
     is_healed(Api::Raw, 0.001).await;
 }

@@ -138,16 +138,23 @@ async fn the_official_rust_client_clears_an_orphan_lock_and_spares_an_old_live_t
 #[tokio::test(flavor = "multi_thread")]
 async fn redoing_the_locks_of_a_dead_client_waits_once_and_not_for_each_key() {
     let cluster = Cluster::start_with_stable_leaders().await;
-    let (mut dead, keys) = (Doomed::begin(&cluster).await, ["a", "b", "c", "d", "e", "f"]);
-    for key in keys {
-        dead.lock(key, "a").await;
-    }
-    let mut redone = dead.client.transactions().begin(Mode::PESSIMISTIC).await.expect("begin");
-    redone.lock(keys[..3].iter().copied()).await.expect("lock");
-    for key in &keys[3..] {
-        redone.lock([*key]).await.expect("lock");
-    }
-    redone.commit().await.expect("commit");
-    let leader = cluster.number_of(&cluster.locate(b"a").await.address);
-    assert_eq!(cluster.metric(leader, "tinykv_stage_duration_seconds_count{stage=\"lock\"}").await, Some(1.0));
+    // On a busy machine, the request's wait may expire before it begins. Such a round counts none, and is repeated.
+    let waits = wait_until("a request to wait for a lock", TIMEOUT, || async {
+        let (mut dead, keys) = (Doomed::begin(&cluster).await, ["a", "b", "c", "d", "e", "f"]);
+        for key in keys {
+            dead.lock(key, "a").await;
+        }
+        let mut redone = dead.client.transactions().begin(Mode::PESSIMISTIC).await.expect("begin");
+        redone.lock(keys[..3].iter().copied()).await.expect("lock");
+        for key in &keys[3..] {
+            redone.lock([*key]).await.expect("lock");
+        }
+        redone.commit().await.expect("commit");
+        dead.client.finish_commits().await;
+        let leader = cluster.number_of(&cluster.locate(b"a").await.address);
+        let waits = cluster.metric(leader, "tinykv_stage_duration_seconds_count{stage=\"lock\"}").await;
+        waits.filter(|waits| *waits > 0.0).ok_or_else(|| "no wait".to_owned())
+    })
+    .await;
+    assert_eq!(waits, 1.0);
 }

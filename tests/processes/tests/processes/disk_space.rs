@@ -45,6 +45,7 @@ pub async fn wait_until_empty(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn expired_and_deleted_data_frees_its_space() {
     let mut cluster = Cluster::start_with(Options::default().store_config(CONFIG)).await;
     create_keyspace(&cluster, "cache").await;

@@ -57,6 +57,7 @@ async fn both_tools_take_addresses_and_certificates_from_the_environment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_range_deletion_removes_only_its_selection_and_keeps_the_history() {
     let cluster = one_store(1).await;
     let piped = |line: &str, input: &str| tinykv(cluster.scheduler_addr(), &words(line), input);

@@ -14,6 +14,7 @@ use tikv_client::TimestampExt;
 use crate::transactions::key;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;

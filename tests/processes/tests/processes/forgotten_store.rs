@@ -17,6 +17,7 @@ fn key(number: u32) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_forgotten_store_of_another_cluster_does_no_harm() {
     let mut old = Cluster::start().await;
     old.kill_scheduler();

@@ -22,6 +22,7 @@ async fn pause_gc(cluster: &Cluster) -> client::SafePointHold {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn old_versions_and_old_transactions_go_by_themselves() {
     let store_config = "[gc]\ninterval = \"200ms\"\nlife-time = \"1s\"\n";
     let mut cluster = Cluster::start_with(Options::default().stable_leaders().store_config(store_config)).await;

@@ -63,6 +63,7 @@ pub(crate) async fn id_and_regions(cluster: &Cluster, number: usize) -> (u64, us
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stores_die_come_and_leave_and_no_region_lacks_a_replica_in_the_end() {
     let settings = "[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"2s\"\nmax-leader-missing = \"2s\"\n";
     let scheduler_args = ["--max-store-down-seconds", "10"].map(str::to_owned).to_vec();

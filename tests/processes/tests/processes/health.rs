@@ -22,6 +22,7 @@ async fn wait_for_problems(cluster: &Cluster, kinds: &[&str]) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn dead_schedulers_and_lost_quorums_decide_the_exit_codes() {
     let mut cluster = Cluster::start_with(Options::default().schedulers(3)).await;
     wait_for_problems(&cluster, &[]).await;

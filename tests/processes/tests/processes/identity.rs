@@ -33,6 +33,7 @@ fn elsewhere(cluster: &Cluster, store: usize, data: &std::path::Path) -> (Vec<St
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -82,6 +83,7 @@ async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_folder_from_a_backup_is_refused_as_the_store_has_run_since() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -116,6 +118,7 @@ async fn a_folder_from_a_backup_is_refused_as_the_store_has_run_since() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_with_an_emptied_folder_joins_as_a_new_one() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -155,6 +158,7 @@ async fn a_store_with_an_emptied_folder_joins_as_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_whose_logs_were_emptied_does_not_start() {
     let mut cluster = Cluster::start_with(options()).await;
     // With its second start it has an identity elsewhere than in the logs.
@@ -176,6 +180,7 @@ async fn a_store_whose_logs_were_emptied_does_not_start() {
 
 /// Somebody restores what looks like the data, and leaves the rest of the folder as it is.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn engines_that_are_older_than_their_folder_are_refused() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -234,6 +239,7 @@ fn step(cluster: &Cluster, store: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -266,6 +272,7 @@ async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
@@ -286,6 +293,7 @@ async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
     let mut cluster = Cluster::start_with(single()).await;
     assert!(cluster.stop_store(0).await.success());
@@ -305,6 +313,7 @@ async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_feed_ends_when_its_cluster_is_replaced() {
     let mut cluster = Cluster::start_with(single()).await;
     let client = cluster.client().await;
@@ -329,6 +338,7 @@ async fn a_feed_ends_when_its_cluster_is_replaced() {
 
 /// The scheduler frees the id of the stopped store at once, but the address of the crashed one only after 30 s.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn two_stores_start_with_each_others_address() {
     let mut cluster = Cluster::start_with(options()).await;
     assert!(cluster.stop_store(1).await.success());

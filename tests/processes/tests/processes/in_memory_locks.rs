@@ -29,6 +29,7 @@ async fn is_locked(client: &TransactionClient, name: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;

@@ -16,6 +16,7 @@ fn key(number: usize) -> Key {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn large_answers_and_large_entries() {
     let store_config = "[raftstore]\nmax-entry-size = \"15MiB\"\n";
     let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;

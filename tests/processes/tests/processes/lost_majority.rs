@@ -60,6 +60,7 @@ async fn check(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn what_one_store_has_left_is_served_again_and_gets_new_replicas() {
     let (mut cluster, lost) = what_is_left().await;
     // The store does not depend on what the scheduler has told it.
@@ -77,6 +78,7 @@ async fn what_one_store_has_left_is_served_again_and_gets_new_replicas() {
 
 /// The manual says that this must not be done: the two are a majority of the regions as they know them, and a new scheduler does not know that they were given up.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stores_that_were_given_up_and_come_back_do_not_get_their_regions_back() {
     let (mut cluster, _) = what_is_left().await;
     cluster.kill_scheduler();

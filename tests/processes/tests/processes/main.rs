@@ -52,7 +52,7 @@
 //!
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
 //! part with `make test TEST=processes::crash::`. This package has no programs: cargo builds them for the
-//! integration tests of their own packages, so test the whole workspace or set `TINYKV_PROGRAMS`.
+//! integration tests of their own packages, so test without `-p`, or set `TINYKV_PROGRAMS`.
 
 mod availability;
 mod backup;

@@ -23,6 +23,7 @@ async fn first_region(cluster: &Cluster) -> (Region, Peer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client_goes_on() {
     let settings = "[raftstore]\nmax-leader-missing = \"2s\"\n";
     let options = Options::default().stable_leaders().stores(4).store_config(settings);

@@ -94,6 +94,7 @@ async fn region_merge_joins_neighbours_under_a_client_and_its_change_feed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     let options = Options::default().stores(4).store_config(SMALL_REGIONS).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_with(options).await;

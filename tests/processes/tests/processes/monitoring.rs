@@ -162,6 +162,7 @@ async fn check_queries(prometheus: &Prometheus) {
 }
 
 #[test]
+#[ignore = "needs Prometheus: make test-all PARTS=monitoring"]
 fn the_rules_pass_their_tests_and_name_their_remedies() {
     for args in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
         let output = Command::new("promtool").args(args).current_dir(path("deploy/monitoring")).output();
@@ -185,6 +186,7 @@ fn the_rules_pass_their_tests_and_name_their_remedies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Prometheus: make test-all PARTS=monitoring"]
 async fn the_dashboard_has_data_and_alerts_follow_failures() {
     let store_config = "[raftstore]\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n[gc]\ninterval = \"1s\"\n";
     let options = Options::default().store_config(store_config).scheduler_args(vec![]);

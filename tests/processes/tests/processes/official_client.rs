@@ -269,6 +269,7 @@ async fn keyspaces(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn ten_thousand_keys_and_large_values() {
     const KEYS: usize = 10_000;
     let cluster = Cluster::start_with_stable_leaders().await;
@@ -332,6 +333,7 @@ async fn a_wrong_endpoint_is_an_error_in_bounded_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_down_does_not_stop_the_client() {
     let mut cluster = Cluster::start().await;
     let client = cluster.raw_client().await;

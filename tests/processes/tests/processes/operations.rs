@@ -47,6 +47,7 @@ fn messages(file: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_store_says_why_it_is_not_ready_and_stays_ready_when_others_fail() {
     let mut cluster = Cluster::prepare(Options::default());
     let status = cluster.status_addr(0).to_owned();
@@ -76,6 +77,7 @@ async fn a_store_says_why_it_is_not_ready_and_stays_ready_when_others_fail() {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_restarted_store_is_ready_only_when_it_has_caught_up() {
     // The missed entries are compacted, and the snapshot that replaces them takes about two seconds.
     let config =

@@ -80,6 +80,7 @@ async fn a_region_is_found_by_its_id_and_remembered() {
 
 /// A swap must not be done twice. So it matters that a store which cannot be reached has certainly not done it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_swap_goes_to_the_next_leader() {
     let mut cluster = Cluster::start_with_stable_leaders().await;
     let raw = cluster.client().await.raw();
@@ -94,6 +95,7 @@ async fn a_swap_goes_to_the_next_leader() {
 
 /// They had the same machine.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn who_knows_a_region_needs_neither_its_leader_nor_the_scheduler() {
     let mut cluster = Cluster::start().await;
     let raw = connect_with_defaults(&cluster).await.raw();
@@ -218,6 +220,7 @@ async fn transfer(txn: &mut Transaction, from: usize, to: usize) -> Result<(), C
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
     const ACCOUNTS: usize = 51;
     let mut cluster = Cluster::start().await;
@@ -283,6 +286,7 @@ async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn transactions_on_a_hot_key_lose_no_update_and_write_no_rollback() {
     let cluster = Cluster::start_with_stable_leaders().await;
     let (client, attempts) = (cluster.client().await.transactions(), AtomicU64::new(0));

@@ -112,6 +112,7 @@ async fn start() -> (Cluster, SchedulerClient) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_cut_off_from_the_schedulers_stops_no_region() {
     let (cluster, scheduler) = start().await;
     let victim = cluster.leader_store(Key::new(KEY).encoded()).await;
@@ -123,6 +124,7 @@ async fn a_store_cut_off_from_the_schedulers_stops_no_region() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_scheduler_leader_cut_off_from_the_stores_stops_no_transaction() {
     let (cluster, scheduler) = start().await;
     let victim = cluster.leading_scheduler().await;
@@ -132,6 +134,7 @@ async fn a_scheduler_leader_cut_off_from_the_stores_stops_no_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_client_that_reaches_only_scheduler_followers_is_served() {
     let (cluster, _scheduler) = start().await;
     let connected = crate::own_client::connect_with_defaults(&cluster).await;
@@ -152,6 +155,7 @@ async fn a_client_that_reaches_only_scheduler_followers_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
     let cluster = Cluster::start_with_proxies(Options::default().stores(7).schedulers(3)).await;
     let scheduler = scheduler(&cluster).await;
@@ -180,6 +184,7 @@ async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
     let (mut cluster, scheduler) = start().await;
     let (client, located) =
@@ -224,6 +229,7 @@ async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_forwards_only_a_clients_methods_and_only_to_stores() {
     fn to<T>(target: &str, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
@@ -246,6 +252,7 @@ async fn a_store_forwards_only_a_clients_methods_and_only_to_stores() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn ids_survive_two_dead_stores_and_a_scheduler_election() {
     let mut cluster = Cluster::start_with(Options::default().stores(5).schedulers(3)).await;
     let scheduler = scheduler(&cluster).await;

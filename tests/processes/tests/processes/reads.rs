@@ -18,6 +18,7 @@ async fn get(client: &mut rpc::StoreClient, context: Context) -> RawGetResponse 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 #[expect(clippy::disallowed_methods, reason = "the request to the stopped leader must time out")]
 async fn a_leader_that_was_stopped_gives_no_old_answer() {
     let cluster = Cluster::start().await;
@@ -57,6 +58,7 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn any_replica_answers() {
     let cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.client().await;

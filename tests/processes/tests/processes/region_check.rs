@@ -19,6 +19,7 @@ fn stores_in(state: &str, problem: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_differing_leader_is_named_and_the_printed_commands_repair_it() {
     let store_config = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n";
     let mut cluster =

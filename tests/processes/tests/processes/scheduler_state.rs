@@ -67,6 +67,7 @@ async fn restart_stores(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_scheduler_that_was_set_back_gives_no_id_twice() {
     let mut cluster = Cluster::start().await;
     write_all(&cluster).await;
@@ -102,6 +103,7 @@ async fn a_scheduler_that_was_set_back_gives_no_id_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_scheduler_that_was_set_back_gives_no_old_timestamp() {
     let store_config = "[raftstore]\nstore-heartbeat = \"500ms\"\n";
     let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;
@@ -150,6 +152,7 @@ fn newest_timestamp(cluster: &Cluster, store: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_scheduler_is_recovered_from_running_and_stopped_stores() {
     let mut cluster = Cluster::start().await;
     write_all(&cluster).await;
@@ -219,6 +222,7 @@ async fn the_library_recovers_a_scheduler_without_linking_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_recovery_from_one_running_store_keeps_the_safe_point() {
     let store_config = "[gc]\nlife-time = 0\ninterval = \"100ms\"\n";
     let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;

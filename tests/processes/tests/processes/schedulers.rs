@@ -65,6 +65,7 @@ async fn more_commits(load: &Load) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn transactions_go_on_when_the_leading_scheduler_is_killed() {
     let mut cluster = Cluster::start_with(Options::default().schedulers(3)).await;
     let load = Arc::new(Load::default());

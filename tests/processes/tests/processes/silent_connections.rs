@@ -19,6 +19,7 @@ fn connect_silently(address: &str) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn more_silent_connections_than_files_end_nobody() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
     let mut cluster = Cluster::start_with(Options::default().open_files(FILES)).await;

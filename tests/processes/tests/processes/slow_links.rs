@@ -18,12 +18,14 @@ async fn write_and_read(bytes_per_second: u32, delay: Duration, size: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn large_values_cross_a_buffering_link_of_128_kilobits() {
     // A shorter upload survives even without the server's heartbeats.
     write_and_read(16 << 10, Duration::ZERO, 160 << 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn requests_cross_a_link_with_a_delay_of_seconds() {
     write_and_read(u32::MAX, Duration::from_secs(2), 1).await;
 }

@@ -52,6 +52,7 @@ fn assert_workers_give_way(store: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_that_was_away_too_long_catches_up_by_snapshot() {
     let mut cluster = cluster().await;
     let client = cluster.raw_client().await;
@@ -89,6 +90,7 @@ async fn a_store_that_was_away_too_long_catches_up_by_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stores_that_are_killed_again_and_again_while_snapshots_come_catch_up_in_the_end() {
     let mut cluster = cluster().await;
     let client = cluster.raw_client().await;

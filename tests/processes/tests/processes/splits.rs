@@ -55,6 +55,7 @@ async fn wait_regions(cluster: &Cluster, count: impl Fn(usize) -> bool) -> usize
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn regions_are_split_by_request_while_the_official_client_goes_on() {
     let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.raw_client().await;
@@ -111,6 +112,7 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn regions_that_grow_are_split_by_themselves() {
     let settings =
         "[raftstore]\nregion-max-size = \"48KiB\"\nregion-split-size = \"32KiB\"\nsplit-check-interval = \"200ms\"\n";

@@ -147,6 +147,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn whatever_clients_send_they_are_answered_and_others_do_not_notice() {
     let mut scene = Scene::set();
     let methods: Vec<usize> = (0..scene.requests.len()).collect();

@@ -127,6 +127,7 @@ async fn check(cluster: &Cluster, load: &Load, writers: Vec<JoinHandle<u64>>) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stores_and_the_leading_scheduler_go_at_the_same_time_and_no_write_is_lost() {
     let regions = number_from("TINYKV_REGIONS", DEFAULT_REGIONS as usize) as u64;
     let mut cluster = start(regions).await;

@@ -32,6 +32,7 @@ fn wipe_first(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn stores_and_clients_ignore_it_and_the_tool_names_it() {
     let mut cluster = Cluster::prepare(Options::default().schedulers(3).stores(4));
     for number in 0..3 {
@@ -92,6 +93,7 @@ async fn stores_and_clients_ignore_it_and_the_tool_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_single_scheduler_with_data_wins_over_an_empty_and_a_silent_one() {
     let (cluster, mut empty) = (Cluster::start().await, Cluster::prepare(Options::default()));
     empty.start_scheduler().await;

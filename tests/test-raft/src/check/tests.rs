@@ -4,6 +4,7 @@ use super::{Bounds, check};
 use crate::group::Breakage;
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn small_groups_hold_every_rule_in_every_order_of_events() {
     let summary = match check(&Bounds { crashes: 0, wire: 4, states: 60_000, ..Bounds::small() }) {
         Ok(summary) => summary,

@@ -325,6 +325,7 @@ fn entries(pairs: BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Entry> {
 
 proptest! {
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn any_export_imports_to_the_same_bytes(
         pairs in prop::collection::btree_map(awkward_bytes(), awkward_bytes(), 0..5),
         expires_at in prop::option::of(1..4_000_000_000_u64),

@@ -135,7 +135,7 @@ fn check_handouts(directory: &Path) -> Result<Vec<String>> {
         }
         let mut cargo = tree::cargo();
         cargo.current_dir(&out).env("CARGO_TARGET_DIR", directory.join("handout-build"));
-        cargo.args(["check", "--quiet", "--locked", "--profile", "quick", "--workspace"]);
+        cargo.args(["check", "--quiet", "--locked", "--workspace"]);
         cargo.args(["--lib", "--bins", "--examples", "--test", "graded"]);
         let output = cargo.output().map_err(at(&out))?;
         if !output.status.success() || !output.stderr.is_empty() {

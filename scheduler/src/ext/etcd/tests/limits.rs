@@ -9,6 +9,7 @@ use super::*;
 use crate::ext::etcd::{KEPT_REVISIONS, MAX_BYTES, MAX_REQUEST_BYTES, MAX_RESERVED_BYTES, News, Watch};
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn old_revisions_go_by_themselves() {
     let engine = MemEngine::new();
     let mut etcd = open(&engine);

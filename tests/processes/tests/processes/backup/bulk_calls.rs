@@ -87,6 +87,7 @@ async fn a_hold_outlives_its_owner_until_it_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_hold_covers_keyspaces_and_is_renewed_past_its_ttl() {
     const TTL: Duration = Duration::from_secs(9);
     let cluster = cluster_of(1).await;
@@ -104,6 +105,7 @@ async fn a_hold_covers_keyspaces_and_is_renewed_past_its_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn etcd_keys_are_read_in_pages_without_the_leased_ones() {
     let cluster = cluster_of(1).await;
     let client = cluster.client().await;

@@ -78,6 +78,7 @@ async fn transfer(client: &Client, mode: Mode, accounts: [Bytes; 2]) -> Result<u
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_bank_keeps_its_total_through_splits_and_a_lost_store() {
     let mut source = cluster_of(3).await;
     let (client, dest, bank) = (source.client().await, destination(&source), Arc::new(Bank::default()));
@@ -112,6 +113,7 @@ async fn a_bank_keeps_its_total_through_splits_and_a_lost_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn gc_waits_for_a_slow_backup_and_continues_after_it() {
     let store_config = "[gc]\ninterval = \"200ms\"\nlife-time = \"3s\"\n";
     let source = Cluster::start_with(options(1).store_config(store_config)).await;
@@ -145,6 +147,7 @@ fn finished_ranges(directory: &Path) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_killed_backup_and_a_killed_restore_resume() {
     let (source, target) = tokio::join!(cluster_of(1), cluster_of(3));
     let (client, restored, dest) = (source.client().await, target.client().await, destination(&source));

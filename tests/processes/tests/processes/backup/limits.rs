@@ -3,6 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_restore_with_many_jobs_adapts_to_the_quota_and_entry_size_of_its_target() {
     let small = "[server]\nrequest-memory = \"1MiB\"\n[raftstore]\nmax-entry-size = \"64KiB\"\n";
     let (source, roomy, tight) =
@@ -25,6 +26,7 @@ async fn a_restore_with_many_jobs_adapts_to_the_quota_and_entry_size_of_its_targ
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn etcd_keys_that_fill_their_quota_are_restored() {
     let (source, target) = tokio::join!(cluster_of(1), cluster_of(1));
     let (client, dest, mut count) = (source.client().await, destination(&source), 0);

@@ -101,6 +101,7 @@ async fn a_backup_starts_afresh_after_a_range_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn an_export_fails_only_after_a_deletion_in_its_range_that_is_not_allowed() {
     let cluster = cluster_of(1).await;
     let client = cluster.client().await;

@@ -10,6 +10,7 @@ async fn summary(run: Run, code: i32) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn encrypted_runs_prune_and_never_resume_a_killed_one() {
     let (source, target) = tokio::join!(cluster_of(1), cluster_of(1));
     let (client, dest) = (source.client().await, destination(&source));

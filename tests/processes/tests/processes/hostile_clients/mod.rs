@@ -47,6 +47,7 @@ fn plan() -> (usize, Vec<(String, Vec<Attack>)>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_holds_little_for_hostile_clients_and_serves_others() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
     let cluster = Secured::start();
@@ -69,6 +70,7 @@ async fn a_store_holds_little_for_hostile_clients_and_serves_others() {
 
 /// Whoever reaches the port may speak as a store there.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_without_certificates_holds_little_more() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
     let cluster = Cluster::start().await;

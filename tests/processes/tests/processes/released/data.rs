@@ -72,58 +72,87 @@ async fn data_of_97be2a8_opens() {
 
 /// Idles for 30 s: the stores were killed and come back on other ports, so the scheduler first rules out that they are copies.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn data_of_a417eff_opens() {
     opens("a417eff").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_format_2_opens() {
     opens("format-2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_format_3_opens() {
     opens("format-3").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_format_4_opens() {
     opens("format-4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_format_5_opens() {
     opens("format-5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_format_6_opens() {
     opens("format-6").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_aacd2bc2_opens() {
     opens("aacd2bc2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_a00e504a_opens() {
     opens("a00e504a").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
+async fn data_of_e74a79e8_opens() {
+    opens("e74a79e8").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn each_backup_of_aacd2bc2_restores() {
     restores("aacd2bc2", &["chain"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn each_backup_of_a00e504a_restores() {
     restores("a00e504a", &["chain"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn each_backup_of_a00e504a_restores_with_its_key() {
     restores("a00e504a", &["encrypted", "--key-file", "backup.key"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn each_backup_of_e74a79e8_restores() {
+    restores("e74a79e8", &["chain"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn each_backup_of_e74a79e8_restores_with_its_key() {
+    restores("e74a79e8", &["encrypted", "--key-file", "backup.key"]).await;
 }
 
 /// Restores each backup of the chain that the arguments in `source` select from the release's archive.

@@ -12,7 +12,7 @@ use super::{RENAMED_KEYS, read, record, root};
 
 const NONE: [&str; 0] = [];
 /// Make targets that `make handout` removes from the students' tree.
-const NOT_IN_HANDOUT: [&str; 27] = [
+const NOT_IN_HANDOUT: [&str; 28] = [
     "autograder",
     "bench-languages",
     "bench-raft",
@@ -23,6 +23,7 @@ const NOT_IN_HANDOUT: [&str; 27] = [
     "check-editions",
     "check-grading",
     "check-handouts",
+    "check-hunts",
     "check-mutation",
     "check-plain",
     "dist",

@@ -151,6 +151,7 @@ fn crash_at_every_request(start: fn() -> Simulation, count: usize) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=my-cluster"]
 fn a_journal_survives_a_crash_at_every_request() {
     let start = || {
         let mut simulation = Simulation { keys: KEYS, ..Simulation::default() };

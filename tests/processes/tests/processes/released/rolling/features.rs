@@ -134,6 +134,7 @@ async fn assert_second_format_works(cluster: &Cluster, client: &Client, new_keys
 
 /// A store of 97be2a8 looks the same to the others: it sends heartbeats, and none of its Raft messages arrive.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
 async fn status_shows_a_running_store_that_the_others_do_not_hear() {
     let cluster = Cluster::start_with_proxies(options(1)).await;
     let mut receivers = [store_id(&cluster, 0).await, store_id(&cluster, 1).await];

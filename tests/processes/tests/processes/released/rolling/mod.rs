@@ -172,21 +172,25 @@ macro_rules! upgrades {
             use super::*;
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
             async fn schedulers_first() {
                 assert_equal_replicas(roll(Release::of($commit), 3, |_| {}).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
             async fn stores_first() {
                 assert_equal_replicas(roll(Release::of($commit), 3, |members| members.rotate_left(3)).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
             async fn a_single_scheduler_between_the_stores() {
                 assert_equal_replicas(roll(Release::of($commit), 1, |members| members.swap(0, 1)).await).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
             async fn a_released_program_returns_only_to_its_own_format() {
                 let release = Release::of($commit);
                 match release.format == proto::format::CURRENT {
@@ -196,6 +200,7 @@ macro_rules! upgrades {
             }
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs the releases' programs: make test-all PARTS=upgrade"]
             async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
                 way_back::is_open_before_the_format_rises(Release::of($commit)).await;
             }
@@ -203,4 +208,4 @@ macro_rules! upgrades {
     };
 }
 
-upgrades!(from_a417eff: "a417eff", from_aacd2bc2: "aacd2bc2", from_a00e504a: "a00e504a");
+upgrades!(from_a417eff: "a417eff", from_aacd2bc2: "aacd2bc2", from_a00e504a: "a00e504a", from_e74a79e8: "e74a79e8");
