@@ -99,7 +99,7 @@ scenario_keys() {
   printf '\x89PNG\0' >logo.png
   run 'put .+'
   run 'txn put KEY VALUE' KEY=user/2
-  AFTER='grep -q . output' run 'get .+|scan( .+)?' N=5 START=a END=z
+  AFTER='grep -q . output' run "get [^'].*|scan( .+)?" N=5 START=a END=z
   run 'txn mvcc .+|txn lock list.*' N=5 START=a END=z
   run 'keyspace list|completion bash|--version|tinykv --keyspace shop|\| tinykv'
   run 'raw delete KEY|tinykv delete user/1'
@@ -207,7 +207,7 @@ scenario_placement() {
   await tinykv-ctl health
   run 'ctl (--json |\[.*\] )?(status|health|(store|region|scheduler member) list|scheduler (operators|settings))'
   UNTIL='printed LEADERS' each start_and_stop 'status --watch'
-  run 'region (show ID|check.*)|why (region|store) .+|store show 3' "(ID|4)=$region"
+  run 'region (show ID|check.*)|why (region|store) .+|store show 3' 'store 4=store 3' "(ID|4)=$region"
   run 'store (label .+|leaders .+ none)' ID=3
   run 'store leaders 3 balanced'
   store 4
@@ -218,7 +218,7 @@ scenario_placement() {
   run 'add-peer REGION STORE' "REGION=$region" STORE=1
   run 'remove-peer REGION STORE' "REGION=$region" STORE=2
   run 'move-peer .+' "REGION=$region" "FROM=$fourth" TO=2
-  run 'region operator .+' "(REGION|4)=$region"
+  run 'region operator .+' "(ID|REGION|4)=$region"
   UNTIL='printed REGION' each start_and_stop 'operators --watch'
   run 'region split KEY'
   run 'region merge 12 15' "12 15=$(region_of A) $(region_of z)"
