@@ -207,7 +207,7 @@ scenario_placement() {
   await tinykv-ctl health
   run 'ctl (--json |\[.*\] )?(status|health|(store|region|scheduler member) list|scheduler (operators|settings))'
   UNTIL='printed LEADERS' each start_and_stop 'status --watch'
-  run 'region (show ID|check.*)|why (region|store) .+|store show 3' 'store 4=store 3' "(ID|4)=$region"
+  run 'region (show ID|check.*)|why (region|store) .+|store show 3' 'store ID=store 3' "(ID|4)=$region"
   run 'store (label .+|leaders .+ none)' ID=3
   run 'store leaders 3 balanced'
   store 4

@@ -43,6 +43,12 @@ async fn old_versions_and_old_transactions_go_by_themselves() {
         if is_clean { Ok(()) } else { Err(versions + &locks) }
     })
     .await;
+    // GC removes locks before it publishes the safe point, and an earlier round may have removed the versions.
+    wait_until("the store to learn a safe point after the transaction's start", TIMEOUT, || async {
+        let read = format!("{:?}", client.snapshot(open.start_timestamp(), optimistic()).get(key("a")).await);
+        if read.contains("GC life time is shorter") { Ok(()) } else { Err(read) }
+    })
+    .await;
     let _pause = pause_gc(&cluster).await;
     // It asks for its lock once more.
     open.put(key("b"), b"late".to_vec()).await.expect_err("the transaction is over");
