@@ -6,6 +6,7 @@
 //!
 //! A client with forwarding that reaches only followers has one of them forward its requests, and returns to the leader when it can.
 
+use std::any::Any;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
@@ -46,9 +47,12 @@ const FORWARDING_CHECK: Duration = Duration::from_secs(5);
 const MISMATCH: &str = "mismatched cluster id";
 
 /// Responses carry a header with the cluster id and, on failure, an error.
-pub(crate) trait Answer {
+pub(crate) trait Answer: Any + Send {
     fn header(&self) -> Option<&pdpb::ResponseHeader>;
 }
+
+/// Sends a request once. It hides the types of the messages, so that the retry loop is compiled once for all calls.
+type SendOnce<'a> = Box<dyn Fn(PdClient<Channel>) -> BoxFuture<'a, Result<Box<dyn Answer>, Status>> + Send + Sync + 'a>;
 
 macro_rules! answers {
     ($package:ident: $($response:ident),* $(,)?) => {
@@ -292,44 +296,47 @@ impl Connection {
         send: F,
     ) -> Result<Resp>
     where
-        Req: Clone,
+        Req: Clone + Send + Sync,
         Resp: Answer,
-        F: Fn(PdClient<Channel>, Req) -> Fut,
-        Fut: Future<Output = std::result::Result<Response<Resp>, Status>>,
+        F: Fn(PdClient<Channel>, Req) -> Fut + Send + Sync,
+        Fut: Future<Output = std::result::Result<Response<Resp>, Status>> + Send,
     {
-        let (unfinished, mut last) = (UnfinishedCall(self), Error::Timeout { method, after: self.timeout() });
-        let result = timeout(self.timeout(), self.retry(method, request, send, &mut last)).await.map_err(|_| last)?;
-        std::mem::forget(unfinished);
-        result
+        let send: SendOnce = Box::new(move |leader| {
+            let response = send(leader, request.clone());
+            Box::pin(async { Ok(Box::new(response.await?.into_inner()) as Box<dyn Answer>) })
+        });
+        let response: Box<dyn Any> = self.call_erased(method, send).await?;
+        Ok(*response.downcast().expect("invariant: the response comes from `send`"))
+    }
+
+    fn call_erased<'a>(
+        self: &'a Arc<Self>,
+        method: &'static str,
+        send: SendOnce<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Answer>>> {
+        Box::pin(async move {
+            let (unfinished, mut last) = (UnfinishedCall(self), Error::Timeout { method, after: self.timeout() });
+            let result = timeout(self.timeout(), self.retry(method, send, &mut last)).await.map_err(|_| last)?;
+            std::mem::forget(unfinished);
+            result
+        })
     }
 
     /// `last` receives each error that is retried.
-    async fn retry<Req, Resp, F, Fut>(
-        &self,
-        method: &'static str,
-        request: Req,
-        send: F,
-        last: &mut Error,
-    ) -> Result<Resp>
-    where
-        Req: Clone,
-        Resp: Answer,
-        F: Fn(PdClient<Channel>, Req) -> Fut,
-        Fut: Future<Output = std::result::Result<Response<Resp>, Status>>,
-    {
+    async fn retry(&self, method: &'static str, send: SendOnce<'_>, last: &mut Error) -> Result<Box<dyn Answer>> {
         let (mut backoff, began) = (Backoff::new(FIRST_DELAY, LONGEST_DELAY), Instant::now());
         self.look_again().await;
         let mut attempt = 1;
         loop {
-            let result = self.attempt(Box::pin(send(self.leader(), request.clone())).as_mut()).await;
+            let result = self.attempt(Pin::new(&mut send(self.leader()))).await;
             let error = match result {
-                Some(Ok(response)) => match response.get_ref().header().map_or(0, |header| header.cluster_id) {
+                Some(Ok(response)) => match response.header().map_or(0, |header| header.cluster_id) {
                     // A scheduler serves `GetMembers` and the etcd API to clients of any cluster.
                     other if other != 0 && other != self.cluster_id => {
                         let message = format!("{MISMATCH}: a scheduler of cluster {other} responded");
                         Error::Status { method, code: Code::FailedPrecondition, message }
                     }
-                    _ => return checked(method, response.into_inner()),
+                    _ => return check_header(method, response.header()).map(|()| response),
                 },
                 Some(Err(status)) => Error::from_status(method, &status),
                 None => Error::Timeout { method, after: CALL_TIMEOUT },
@@ -393,10 +400,15 @@ async fn first_leader(endpoints: &Endpoints, last: &mut Error) -> Result<Found> 
 
 /// Turns an error in the response's header into one of ours.
 pub(crate) fn checked<Resp: Answer>(method: &'static str, response: Resp) -> Result<Resp> {
-    let header = response.header().ok_or(Error::MissingField { method, field: "header" })?;
+    check_header(method, response.header())?;
+    Ok(response)
+}
+
+fn check_header(method: &'static str, header: Option<&pdpb::ResponseHeader>) -> Result<()> {
+    let header = header.ok_or(Error::MissingField { method, field: "header" })?;
     match &header.error {
         Some(error) if error.r#type() != pdpb::ErrorType::Ok => Err(Error::from_header(method, error)),
-        _ => Ok(response),
+        _ => Ok(()),
     }
 }
 

@@ -28,13 +28,13 @@ const NUL: Bytes = Bytes::from_static(b"\0");
 /// An etcd response. Its errors are gRPC statuses, so its header has only the cluster id.
 struct Etcd<T>(T, ResponseHeader);
 
-impl<T> Answer for Etcd<T> {
+impl<T: EtcdResponse> Answer for Etcd<T> {
     fn header(&self) -> Option<&ResponseHeader> {
         Some(&self.1)
     }
 }
 
-trait EtcdResponse: Sized {
+trait EtcdResponse: Sized + Send + 'static {
     fn with_header(self) -> Etcd<Self>;
 }
 
@@ -180,11 +180,15 @@ impl SchedulerClient {
         self.call_etcd("Range", request, |mut kv, request| async move { kv.range(request).await }).await
     }
 
-    async fn call_etcd<Q: Clone, A: EtcdResponse, F: Future<Output = Result<Response<A>, Status>>>(
+    async fn call_etcd<
+        Q: Clone + Send + Sync,
+        A: EtcdResponse,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
+    >(
         &self,
         method: &'static str,
         request: Q,
-        send: impl Fn(KvClient<Channel>, Q) -> F,
+        send: impl Fn(KvClient<Channel>, Q) -> F + Sync,
     ) -> Result<A> {
         let send = |_, request| {
             let sent = send(KvClient::new(self.connection.channel()).max_decoding_message_size(usize::MAX), request);

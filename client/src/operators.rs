@@ -15,12 +15,12 @@ impl SchedulerClient {
         &self,
         method: &'static str,
         request: Q,
-        send: impl Fn(OperatorsClient<Channel>, Q) -> F,
+        send: impl Fn(OperatorsClient<Channel>, Q) -> F + Sync,
     ) -> Result<A>
     where
-        Q: Clone,
+        Q: Clone + Send + Sync,
         A: Answer,
-        F: Future<Output = std::result::Result<Response<A>, Status>>,
+        F: Future<Output = std::result::Result<Response<A>, Status>> + Send,
     {
         self.connection.call(method, request, |_, request| send(self.connection.operators(), request)).await
     }

@@ -45,6 +45,17 @@ impl LeaderCheck {
     }
 }
 
+/// Begins an attempt, and returns how long it waits before it asks the scheduler for the leader.
+fn begin(store: u64, now: Duration, budget: &mut Budget) -> Result<Duration> {
+    if budget.left(now).is_zero() {
+        return Err(budget.cut_off(&format!("no time was left for a request to store {store}")));
+    }
+    budget.has_sent = true;
+    // The scheduler's view may be out of date, so each abandoned attempt gives the next one more time.
+    let interval = LEADER_CHECK * (1 << budget.abandoned.min(10));
+    Ok(interval.min(budget.left(now)))
+}
+
 impl<C: Cluster> Sender<C> {
     /// Waits for the result of `request`, which goes to `store` as the presumed leader of `region`.
     ///
@@ -57,41 +68,39 @@ impl<C: Cluster> Sender<C> {
         mut request: Pin<&mut impl Future<Output = Result<T, Unreachable>>>,
         budget: &mut Budget,
     ) -> Result<Result<T, Unreachable>> {
+        // This function is compiled for each type of request, so it leaves all that it can to the others.
         let (cluster, began) = (&**self.cluster(), self.cluster().now());
-        if budget.left(began).is_zero() {
-            return Err(budget.cut_off(&format!("no time was left for a request to store {store}")));
-        }
-        budget.has_sent = true;
-        // The scheduler's view may be out of date, so each abandoned attempt gives the next one more time.
-        let interval = LEADER_CHECK * (1 << budget.abandoned.min(10));
-        if let Some(result) = before(cluster, interval.min(budget.left(began)), request.as_mut()).await {
+        if let Some(result) = before(cluster, begin(store, began, budget)?, request.as_mut()).await {
             return Ok(result);
         }
+        let result = match select(request, Box::pin(self.give_up(region, store, began, budget))).await {
+            Either::Left((result, _)) => result,
+            Either::Right((reason, _)) => return Ok(Err(reason?)),
+        };
+        // Leaves time for the call's next step. A series of slow rejections must not keep it alive.
+        if self.is_working(store, began, budget) && result.is_ok() && !budget.is_retry {
+            budget.extend(cluster.now());
+        }
+        Ok(result)
+    }
+
+    /// Completes when a slow attempt must be abandoned for another leader, and fails at the deadline.
+    async fn give_up(&self, region: &Region, store: u64, began: Duration, budget: &mut Budget) -> Result<Unreachable> {
+        let cluster = &**self.cluster();
         let may_resend = !budget.is_sent_once;
-        let replaced = Box::pin(async move {
+        let mut replaced = pin!(async move {
             if may_resend { self.other_leader(region, store, began).await } else { std::future::pending().await }
         });
-        let mut either = pin!(select(request, replaced));
         loop {
-            let ended = budget.limit(cluster, either.as_mut()).await;
-            let waited = cluster.now() - began;
-            let is_working =
-                budget.is_long_running || (waited >= LEADER_CHECK && cluster.is_transferring(store, waited));
-            match ended {
-                Some(Either::Left((result, _))) => {
-                    // Leaves time for the call's next step. A series of slow rejections must not keep it alive.
-                    if is_working && result.is_ok() && !budget.is_retry {
-                        budget.extend(cluster.now());
-                    }
-                    return Ok(result);
-                }
-                Some(Either::Right((leader, _))) => {
+            match budget.limit(cluster, replaced.as_mut()).await {
+                Some(leader) => {
                     budget.abandoned += 1;
                     let reason = format!("no response, and store {leader} leads the region now");
-                    return Ok(Err(Unreachable { reason, is_unsent: false, is_final: false }));
+                    return Ok(Unreachable { reason, is_unsent: false, is_final: false });
                 }
-                None if is_working && budget.extend(cluster.now()) => {}
+                None if self.is_working(store, began, budget) && budget.extend(cluster.now()) => {}
                 None => {
+                    let waited = cluster.now() - began;
                     if budget.is_most_of_it(waited) {
                         self.regions().store_failed(region, store, cluster.now());
                     }
@@ -100,6 +109,12 @@ impl<C: Cluster> Sender<C> {
                 }
             }
         }
+    }
+
+    /// Whether an attempt is slow because of its own work, which earns the call more time.
+    fn is_working(&self, store: u64, began: Duration, budget: &Budget) -> bool {
+        let waited = self.cluster().now() - began;
+        budget.is_long_running || (waited >= LEADER_CHECK && self.cluster().is_transferring(store, waited))
     }
 
     /// Completes when the scheduler, asked after `since`, names another store than `store` as the region's leader.

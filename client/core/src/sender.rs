@@ -213,7 +213,10 @@ impl<C: Cluster> Sender<C> {
         }
         call.set_context(region.context(peer, context));
         let sent = self.response(region, peer.store_id, pin!(self.send(peer.store_id, call)), budget).await?;
-        self.conclude(region, peer, sent.map(|mut answer| (answer.take_region_error(), answer)), budget).await
+        // The response stays here, so that `conclude` is compiled once for all types of requests.
+        let mut response = None;
+        let sent = sent.map(|it| (response.insert(it).take_region_error(), ()));
+        Ok(self.conclude(region, peer, sent, budget).await?.and(response))
     }
 
     /// Sends a request once, within the keyspace.
