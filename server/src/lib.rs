@@ -45,6 +45,8 @@ pub mod snapshots;
 pub mod status;
 pub mod stop;
 mod stopwatch;
+#[cfg(test)]
+mod test_storage;
 pub mod transport;
 
 #[cfg(not(without_compat))]

@@ -333,14 +333,15 @@ mod tests {
     use prost::Message as _;
     use prost::encoding;
     use proto::OneOf;
-    use storage::{MemEngine, Standalone};
+    use storage::MemEngine;
 
     use super::*;
     use crate::clock::SystemClock;
+    use crate::test_storage::TestStorage;
 
-    fn fixture() -> (Message<Standalone<MemEngine>>, Arc<AnswerRoom>) {
+    fn fixture() -> (Message<TestStorage>, Arc<AnswerRoom>) {
         let metrics = Arc::new(Metrics::new());
-        let (storage, room) = (Standalone::new(MemEngine::new()), AnswerMemory::new(1 << 20, &metrics).room(None));
+        let (storage, room) = (TestStorage::new(MemEngine::new()), AnswerMemory::new(1 << 20, &metrics).room(None));
         let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics);
         (Message { txn: raw.transactions(), raw, _taken: None }, room)
     }

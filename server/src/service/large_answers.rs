@@ -15,9 +15,8 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::tikv_server::TikvServer;
-use storage::ext::{Replica, Unreplicated};
-use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
-use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Standalone};
+use storage::kv::KvStorage;
+use storage::{MemEngine, Modify};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Server, server::TcpIncoming};
 
@@ -30,6 +29,7 @@ use crate::clock::SystemClock;
 use crate::config::{ByteSize, Config};
 use crate::metrics::Metrics;
 use crate::stop;
+use crate::test_storage::{Hooks, TestStorage};
 
 /// Larger than what clients take by default, so that nothing is whole by chance.
 const PAIRS: usize = 100;
@@ -215,40 +215,22 @@ async fn single_requests_whose_answers_nobody_reads_leave_room_for_others() {
     node.stop().await.unwrap();
 }
 
-/// A storage that knows how many reads it had at a time.
-#[derive(Clone)]
+/// Counts the reads that run at a time.
+#[derive(Default)]
 struct Counting {
-    inner: Standalone<MemEngine>,
-    now: Arc<AtomicUsize>,
-    most: Arc<AtomicUsize>,
+    now: AtomicUsize,
+    most: AtomicUsize,
 }
 
-impl KvStorage for Counting {
-    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
-
-    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
+#[tonic::async_trait]
+impl Hooks for Counting {
+    async fn before_read(&self, _ctx: &Context) -> storage::Result<()> {
         let now = self.now.fetch_add(1, Ordering::SeqCst) + 1;
         self.most.fetch_max(now, Ordering::SeqCst);
         // Whoever may run at the same time gets here before the first one leaves.
         tokio::task::yield_now().await;
         self.now.fetch_sub(1, Ordering::SeqCst);
-        self.inner.reader(ctx, from).await
-    }
-
-    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
-        self.inner.write(ctx, modifies, guard).await
-    }
-
-    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-        self.inner.compare_and_swap(ctx, cas).await
-    }
-
-    fn scoped(&self, _scope: Scope) -> Self {
-        self.clone()
-    }
-
-    fn replica(&self) -> impl Replica<Self::Reader> {
-        Unreplicated::default()
+        Ok(())
     }
 }
 
@@ -257,12 +239,13 @@ async fn the_commands_of_one_message_run_a_few_at_a_time_and_answers_are_sent_in
     const LIMIT: usize = 8;
     const COMMANDS: u64 = 50;
     const LARGE: usize = 300 << 10;
-    let storage = Counting { inner: Standalone::new(MemEngine::new()), now: Arc::default(), most: Arc::default() };
+    let reads = Arc::new(Counting::default());
+    let storage = TestStorage::new(MemEngine::new()).with_hooks(reads.clone());
     let put = Modify::Put { cf: storage::Cf::Raw, key: "k".into(), value: vec![0; LARGE + 8].into() };
     storage.write(&Context::default(), vec![put], None).await.unwrap();
     let metrics = Arc::new(Metrics::new());
     let (_trigger, signal) = stop::pair();
-    let raw = RawCommands::new(storage.clone(), Default::default(), Arc::new(SystemClock), 0, metrics.clone());
+    let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics.clone());
     let answers = AnswerMemory::new(1 << 30, &metrics);
     let service = TikvService::new(raw, answers, NoRaft, LIMIT, metrics, signal.clone());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -280,5 +263,5 @@ async fn the_commands_of_one_message_run_a_few_at_a_time_and_answers_are_sent_in
         seen.extend(message.request_ids);
     }
     assert_eq!(seen, (0..COMMANDS).collect());
-    assert_eq!(storage.most.load(Ordering::SeqCst), LIMIT);
+    assert_eq!(reads.most.load(Ordering::SeqCst), LIMIT);
 }

@@ -12,9 +12,7 @@ use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
-use storage::ext::{Replica, Unreplicated};
-use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
-use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Standalone};
+use storage::MemEngine;
 use tonic::transport::{Channel, Server, server::TcpIncoming};
 
 use super::TikvService;
@@ -26,41 +24,31 @@ use super::tests::commands;
 use crate::clock::SystemClock;
 use crate::metrics::Metrics;
 use crate::stop::StopTrigger;
+use crate::test_storage::{Hooks, TestStorage};
 
 /// The region in which the outcome of every write is unknown.
 const DEPOSED: u64 = 99;
 
-fn outcome<T>(ctx: &Context, result: storage::Result<T>) -> storage::Result<T> {
-    if ctx.region_id == DEPOSED { Err(storage::Error::Undetermined { reason: "injected".into() }) } else { result }
-}
-
 /// A region that ends at "m", and panics once when it is told to.
-#[derive(Clone)]
-struct Faulty(Standalone<MemEngine>, Arc<AtomicBool>);
+struct Faulty(Arc<AtomicBool>);
 
-impl KvStorage for Faulty {
-    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
-
-    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
-        assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
-        Ok(RegionReader { end_key: "m".into(), ..self.0.reader(ctx, from).await? })
+#[tonic::async_trait]
+impl Hooks for Faulty {
+    async fn before_read(&self, _ctx: &Context) -> storage::Result<()> {
+        assert!(!self.0.swap(false, Ordering::SeqCst), "injected fault");
+        Ok(())
     }
 
-    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
-        assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
-        outcome(ctx, self.0.write(ctx, modifies, guard).await)
+    fn before_write(&self) {
+        assert!(!self.0.swap(false, Ordering::SeqCst), "injected fault");
     }
 
-    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-        outcome(ctx, self.0.compare_and_swap(ctx, cas).await)
+    fn after_write(&self, ctx: &Context) -> storage::Result<()> {
+        if ctx.region_id == DEPOSED { Err(storage::Error::Undetermined { reason: "injected".into() }) } else { Ok(()) }
     }
 
-    fn scoped(&self, _scope: Scope) -> Self {
-        self.clone()
-    }
-
-    fn replica(&self) -> impl Replica<Self::Reader> {
-        Unreplicated::default()
+    fn end_key(&self) -> Bytes {
+        "m".into()
     }
 }
 
@@ -71,7 +59,7 @@ async fn serve() -> (Channel, Arc<AtomicBool>, StopTrigger) {
 /// The channel appends tonic to `user_agent`, as a forwarding store does.
 async fn serve_for(user_agent: &str) -> (Channel, Arc<AtomicBool>, StopTrigger) {
     let (metrics, panics, (trigger, stop)) = (Arc::new(Metrics::new()), Arc::default(), crate::stop::pair());
-    let storage = Faulty(Standalone::new(MemEngine::new()), Arc::clone(&panics));
+    let storage = TestStorage::new(MemEngine::new()).with_hooks(Arc::new(Faulty(Arc::clone(&panics))));
     let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 7, metrics.clone());
     let service =
         TikvService::new(raw, AnswerMemory::new(1 << 20, &metrics), NoRaft, 16, metrics, stop).with_store_id(3);

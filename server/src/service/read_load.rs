@@ -49,13 +49,14 @@ mod tests {
     use proto::tipb;
     use storage::mvcc::{Key, Write, WriteKind};
     use storage::raw::Limits;
-    use storage::{Cf, Durability, Engine as _, MemEngine, Standalone, WriteBatch};
+    use storage::{Cf, Durability, Engine as _, MemEngine, WriteBatch};
 
     use super::*;
     use crate::clock::SystemClock;
     use crate::metrics::Metrics;
     use crate::service::answers::AnswerMemory;
     use crate::service::raw::RawCommands;
+    use crate::test_storage::TestStorage;
 
     #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[tokio::test]
@@ -69,7 +70,7 @@ mod tests {
         engine.write(rows, Durability::Sync).unwrap();
         let (metrics, (sender, reports)) = (Arc::new(Metrics::new()), mpsc::channel());
         let memory = AnswerMemory::new(1 << 20, &metrics);
-        let raw = RawCommands::new(Standalone::new(engine), Limits::default(), Arc::new(SystemClock), 0, metrics)
+        let raw = RawCommands::new(TestStorage::new(engine), Limits::default(), Arc::new(SystemClock), 0, metrics)
             .with_load_sink(move |region_id, keys| sender.send((region_id, keys)).unwrap());
         let (txn, room) = (raw.transactions(), || memory.room(None));
         let context = || Some(Context { region_id: 7, ..Default::default() });

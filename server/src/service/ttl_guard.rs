@@ -125,13 +125,14 @@ mod tests {
     use std::sync::Arc;
 
     use proto::kvrpcpb::{RawBatchGetRequest, RawCasRequest, RawGetRequest, RawPutRequest, RawScanRequest};
+    use storage::MemEngine;
     use storage::raw::WallClock;
-    use storage::{MemEngine, Standalone};
 
     use crate::clock::SystemClock;
     use crate::metrics::Metrics;
     use crate::service::answers::AnswerMemory;
     use crate::service::raw::RawCommands;
+    use crate::test_storage::TestStorage;
 
     struct UnknownTime;
 
@@ -170,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_requests_with_ttls_need_the_time() {
-        let (storage, metrics) = (Standalone::new(MemEngine::new()), Arc::new(Metrics::new()));
+        let (storage, metrics) = (TestStorage::new(MemEngine::new()), Arc::new(Metrics::new()));
         let memory = AnswerMemory::new(1 << 20, &metrics);
         let earlier = RawCommands::new(storage.clone(), Default::default(), Arc::new(SystemClock), 0, metrics.clone());
         let raw = RawCommands::new(storage, Default::default(), Arc::new(UnknownTime), 0, metrics);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coprocessor::Dag;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
 use storage::ext::async_commit::Timestamps;
@@ -154,9 +155,23 @@ impl<S: AnyStorage> TxnCommands<S> {
     ///
     /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
     pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
+        // Decided outside the future, so that each command compiles only the path that it takes.
+        if C::WALKS {
+            self.run_with(request, room, |ctx, request| self.walk(ctx, request, room.clone()))
+        } else {
+            self.run_with(request, room, |ctx, request| self.run_here(ctx, request, room))
+        }
+    }
+
+    fn run_with<'a, C: Rpc, F: Future<Output = ResponseOf<C>> + Send>(
+        &'a self,
+        request: C,
+        room: &'a AnswerRoom,
+        execute: impl FnOnce(Context, C) -> F + Send + 'a,
+    ) -> BoxFuture<'a, ResponseOf<C>> {
         // Pinned in place, because each combinator would copy the whole future.
         Box::pin(async move {
-            panics::catch(C::NAME, pin!(self.answer(request, room))).await.unwrap_or_else(panics::response)
+            panics::catch(C::NAME, pin!(self.answer(request, room, execute))).await.unwrap_or_else(panics::response)
         })
     }
 
@@ -165,20 +180,21 @@ impl<S: AnyStorage> TxnCommands<S> {
         context::check(ctx, self.cluster_id)
     }
 
-    async fn answer<C: Rpc>(&self, mut request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
+    async fn answer<C: Rpc, F: Future<Output = ResponseOf<C>>>(
+        &self,
+        mut request: C,
+        room: &AnswerRoom,
+        execute: impl FnOnce(Context, C) -> F,
+    ) -> ResponseOf<C> {
         let mut stopwatch = Stopwatch::start(self.arrived);
         let ctx = AnyCommand::take_context(&mut request);
         let region_id = ctx.region_id;
         let running = pin!(async move {
             match context::check(&ctx, self.cluster_id) {
                 Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
-                Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
+                Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, room).await {
                     Some(answer) => answer,
-                    None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
-                    None if request.describe().keys.len() > INLINE_KEYS => {
-                        Box::pin(self.run_aside(ctx, request, room.clone())).await
-                    }
-                    None => self.run_here(ctx, request, room).await,
+                    None => execute(ctx, request).await,
                 },
             }
         });
@@ -237,10 +253,13 @@ impl<S: AnyStorage> TxnCommands<S> {
 
     /// Runs a command on the calling thread, unless others would have to wait for long.
     async fn run_here<C: Rpc>(&self, ctx: Context, request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
-        match self.try_inline(&ctx, &request, &**room).await {
-            Err(storage::Error::ManyRecords) => Box::pin(self.run_aside(ctx, request, room.clone())).await,
-            ran => self.store.respond(&ctx, ran),
+        if request.describe().keys.len() <= INLINE_KEYS {
+            match self.try_inline(&ctx, &request, &**room).await {
+                Err(storage::Error::ManyRecords) => {}
+                ran => return self.store.respond(&ctx, ran),
+            }
         }
+        Box::pin(self.run_aside(ctx, request, room.clone())).await
     }
 
     /// Fails with `ManyRecords` if the command would occupy the calling thread for too long.
@@ -267,10 +286,14 @@ impl<S: AnyStorage> TxnCommands<S> {
         ran.unwrap_or_else(too_late).unwrap_or_else(ResponseOf::<C>::failed)
     }
 
-    async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
+    async fn walk<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
+        let ctx = &ctx;
         let walked = async {
-            if is_small_batch_get(&request) {
-                match self.try_inline(ctx, &request, &Inline(room.clone())).await {
+            if const { matches!(C::NAME, metrics::Command::KvBatchGet) }
+                && (1..=INLINE_GETS).contains(&request.describe().keys.len())
+            {
+                // Boxed, so that the other commands do not compile this future.
+                match self.try_inline(ctx, &request, &Inline(room.clone())).boxed().await {
                     Err(storage::Error::ManyRecords) => room.restart(),
                     result => return result,
                 }
@@ -292,10 +315,6 @@ impl<S: AnyStorage> TxnCommands<S> {
     }
 }
 
-fn is_small_batch_get<C: Rpc>(request: &C) -> bool {
-    matches!(C::NAME, metrics::Command::KvBatchGet) && (1..=INLINE_GETS).contains(&request.describe().keys.len())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::{Mutex, mpsc};
@@ -305,55 +324,33 @@ mod tests {
     use prost::Message as _;
     use proto::coprocessor::{KeyRange, Request};
     use proto::tipb;
-    use storage::ext::{Replica, Unreplicated};
-    use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
     use storage::mvcc::{Key, Write, WriteKind};
-    use storage::{
-        CasOutcome, Cf, CompareAndSwap, Durability, Engine as _, MemEngine, Modify, RegionReader, Standalone,
-        WriteBatch,
-    };
+    use storage::{Cf, Durability, Engine as _, MemEngine, WriteBatch};
 
     use super::super::answers::AnswerMemory;
     use super::super::walks::AT_A_TIME;
     use super::*;
+    use crate::test_storage::{Hooks, TestStorage};
 
-    /// A storage in which a reader of region 7 holds its thread up until it may go on.
-    #[derive(Clone)]
-    struct Slow(Standalone<MemEngine>, Arc<Mutex<mpsc::Receiver<()>>>);
+    /// Blocks the thread of each read of region 7 until it receives a message.
+    struct Slow(Mutex<mpsc::Receiver<()>>);
 
-    impl KvStorage for Slow {
-        type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
-
-        async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
+    #[tonic::async_trait]
+    impl Hooks for Slow {
+        async fn before_read(&self, ctx: &Context) -> storage::Result<()> {
             if ctx.region_id == 7 {
-                let may_go_on = self.1.lock().unwrap().recv_timeout(Duration::from_secs(60));
+                let may_go_on = self.0.lock().unwrap().recv_timeout(Duration::from_secs(60));
                 may_go_on.map_err(|_| storage::Error::Stopped)?;
             }
-            KvStorage::reader(&self.0, ctx, from).await
-        }
-
-        async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
-            KvStorage::write(&self.0, ctx, modifies, guard).await
-        }
-
-        async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-            KvStorage::compare_and_swap(&self.0, ctx, cas).await
-        }
-
-        fn scoped(&self, _scope: Scope) -> Self {
-            self.clone()
-        }
-
-        fn replica(&self) -> impl Replica<Self::Reader> {
-            Unreplicated::default()
+            Ok(())
         }
     }
 
     /// Commands over a slow storage, and what lets one of its readers go on.
     #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
-    fn slow(engine: MemEngine) -> (TxnCommands<Slow>, mpsc::Sender<()>, Arc<AnswerMemory>) {
+    fn slow(engine: MemEngine) -> (TxnCommands<TestStorage>, mpsc::Sender<()>, Arc<AnswerMemory>) {
         let (go_on, may_go_on) = mpsc::channel();
-        let storage = Slow(Standalone::new(engine), Arc::new(Mutex::new(may_go_on)));
+        let storage = TestStorage::new(engine).with_hooks(Arc::new(Slow(Mutex::new(may_go_on))));
         let metrics = Arc::new(Metrics::new());
         let memory = AnswerMemory::new(1 << 20, &metrics);
         (TxnCommands::new(storage, Limits::default(), 0, Walks::default(), metrics), go_on, memory)

@@ -14,7 +14,7 @@ use storage::ext::stages::{self, Stage, StageTimes};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::shares::Client;
-use crate::blocking::in_pool;
+use crate::blocking::{self, Erased, Work};
 
 /// A batch get of up to this many keys runs on the calling thread. It usually takes less than a millisecond, and on a
 /// busy machine a low-priority thread may wait a hundred times as long for a core.
@@ -53,7 +53,11 @@ impl Walks {
     /// # Errors
     /// [`storage::Error::Stopped`] if the pool is closed.
     pub async fn run<T: Send + 'static>(&self, client: Client, future: Running<T>) -> storage::Result<T> {
-        let (bell, mut future) = (Arc::new(Bell::default()), future);
+        self.run_erased(client, Box::pin(async { Erased::new(future.await) })).await.map(Erased::restore)
+    }
+
+    async fn run_erased(&self, client: Client, mut future: Running<Erased>) -> storage::Result<Erased> {
+        let bell = Arc::new(Bell::default());
         loop {
             let waker = Waker::from(bell.clone());
             let step = move || {
@@ -106,18 +110,24 @@ impl Turn {
     /// # Errors
     /// [`storage::Error::Stopped`] if the pool is closed.
     pub async fn walk<T: Send + 'static>(self, walk: impl FnOnce() -> T + Send + 'static) -> storage::Result<T> {
+        self.walk_erased(Box::new(move || Erased::new(walk()))).await.map(Erased::restore)
+    }
+
+    fn walk_erased(self, walk: Work) -> impl Future<Output = storage::Result<Erased>> {
         let queued = Instant::now();
-        let work = move || {
+        let task = blocking::spawn(Box::new(move || {
             let mut times = StageTimes::default();
             times[Stage::Queue] = queued.elapsed();
             raftstore::threads::give_way();
             let result = walk();
             drop(self.permit);
-            (result, times)
-        };
-        let (result, times) = in_pool(work).await?;
-        stages::report(&times);
-        Ok(result)
+            Erased::new((result, times))
+        }));
+        async {
+            let (result, times): (Erased, StageTimes) = task.await?.restore();
+            stages::report(&times);
+            Ok(result)
+        }
     }
 }
 

@@ -27,6 +27,7 @@ use crate::service::raw::RawCommands;
 use crate::service::region_error::Failure;
 use crate::service::split::RegionSplitter;
 use crate::stop;
+use crate::test_storage::TestStorage;
 use crate::transport::{Addresses, Lookup, RaftTransport, Unreachable, connect};
 
 const ID: SnapshotId = SnapshotId { region_id: 7, term: 3, index: 42 };
@@ -91,7 +92,7 @@ async fn serve(end: &End) -> (SocketAddr, UnboundedReceiver<ReceivedSnapshot>, s
     let addr = listener.local_addr().unwrap();
     let metrics = Arc::new(Metrics::new());
     let (trigger, signal) = stop::pair();
-    let storage = storage::Standalone::new(MemEngine::new());
+    let storage = TestStorage::new(MemEngine::new());
     let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics.clone());
     let answers = AnswerMemory::new(1 << 20, &metrics);
     let service =

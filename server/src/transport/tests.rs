@@ -24,6 +24,7 @@ use crate::service::raw::RawCommands;
 use crate::service::region_error::Failure;
 use crate::service::split::RegionSplitter;
 use crate::stop;
+use crate::test_storage::TestStorage;
 
 const STORE: u64 = 2;
 const MAX_MESSAGE: usize = 16 << 20;
@@ -76,7 +77,7 @@ async fn serve(addr: &str) -> (SocketAddr, mpsc::UnboundedReceiver<u64>, stop::S
     let addr = listener.local_addr().unwrap();
     let metrics = Arc::new(Metrics::new());
     let (trigger, signal) = stop::pair();
-    let storage = storage::Standalone::new(MemEngine::new());
+    let storage = TestStorage::new(MemEngine::new());
     let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics.clone());
     let answers = AnswerMemory::new(1 << 20, &metrics);
     let service = TikvService::new(raw, answers, Inbox(sender), 8, metrics, signal.clone());

@@ -36,20 +36,35 @@ pub trait TxnResponse: Default + Send + 'static {
     /// The response for `error`. Only an error that the data or the request causes aborts a transaction. After any
     /// other, the command may have taken effect, so the client must retry to learn the outcome.
     fn failed(error: Error) -> Self {
-        if let Some(undetermined) = error.to_undetermined().filter(|_| Self::CAN_COMMIT) {
-            return Self::misplaced(undetermined);
+        match ResponseError::new(error, Self::CAN_COMMIT) {
+            ResponseError::Key(error) => Self::refused(*error),
+            ResponseError::Region(error) => Self::misplaced(*error),
+        }
+    }
+}
+
+/// An error as a response of any type carries it.
+enum ResponseError {
+    Key(Box<KeyError>),
+    Region(Box<errorpb::Error>),
+}
+
+impl ResponseError {
+    fn new(error: Error, can_commit: bool) -> Self {
+        if let Some(undetermined) = error.to_undetermined().filter(|_| can_commit) {
+            return Self::Region(undetermined.into());
         }
         let message = error.to_string();
         let region = errorpb::Error { message: message.clone(), ..Default::default() };
         match error {
-            Error::Key(error) => Self::refused(*error),
-            Error::Region(error) => Self::misplaced(*error),
+            Error::Key(error) => Self::Key(error),
+            Error::Region(error) => Self::Region(error),
             Error::DiskFull { .. } => {
                 let disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
-                Self::misplaced(errorpb::Error { disk_full, ..region })
+                Self::Region(errorpb::Error { disk_full, ..region }.into())
             }
-            error if error.is_deterministic() => Self::refused(KeyError { abort: message, ..Default::default() }),
-            _ => Self::misplaced(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region }),
+            error if error.is_deterministic() => Self::Key(KeyError { abort: message, ..Default::default() }.into()),
+            _ => Self::Region(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region }.into()),
         }
     }
 }
