@@ -30,6 +30,8 @@ const PRECOMPILED: [&str; 3] =
     ["db/db_impl/db_impl.h", "rocksdb/utilities/options_type.h", "table/block_based/block_based_table_reader.h"];
 /// Sources that run at the start or never, here. The compiler spends a fifth of its time on making them fast if it is let.
 const CALM: [&str; 3] = ["options/", "tools/", "utilities/"];
+/// The path of every write. Even the unoptimised library optimises these sources, and the checksums.
+const HOT: [&str; 4] = ["db/memtable.cc", "db/write_batch.cc", "memtable/skiplistrep.cc", "util/comparator.cc"];
 /// What makes clang++ less eager: functions of some size are called instead of copied into their callers, and loops stay as they are. That
 /// saves an eighth of its time, and RocksDB is as fast.
 const LESS_EAGER: [&str; 6] =
@@ -211,17 +213,19 @@ fn archive(
     busy: &[&str],
     size: usize,
 ) -> Result<(), cc::Error> {
-    let join = |kind: &str, list: &[&str]| -> Vec<PathBuf> {
+    let join = |kind: &str, list: &[&str], except: &[&str]| -> Vec<PathBuf> {
         let write = |(number, group): (usize, &[&str])| {
             let file = folder.join(format!("{kind}{number}.cc"));
-            fs::write(&file, includes(group)).expect("the folder was made just now");
+            let group = Vec::from_iter(group.iter().copied().filter(|name| !except.contains(name)));
+            fs::write(&file, includes(&group)).expect("the folder was made just now");
             file
         };
         list.chunks(size).enumerate().map(write).collect()
     };
-    let (calm, busy) = (join("calm", calm), join("busy", busy));
+    let hot: &[&str] = if opt_level() == 0 { &HOT } else { &[] };
+    let (calm, busy) = (join("calm", calm, hot), join("busy", busy, hot));
     let mut build = compiler.clone();
-    build.out_dir(folder);
+    build.out_dir(folder).opt_level(2).files(join("hot", hot, &[]));
     // Each level needs its own precompiled header: recent versions of clang++ reject one from another level.
     for (files, level) in [(busy, opt_level()), (calm, opt_level().min(1))] {
         let mut part = compiler.clone();
