@@ -220,6 +220,7 @@ fn check_failover(sync: usize, slow: usize, before: usize, is_graceful: bool) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn slow_survivors_elect_a_leader_that_stays_and_serves() {
     for (sync, slow) in [(26, 1), (14, 2), (18, 1), (10, 2), (60, 2)] {
         [false, true].into_iter().for_each(|is_graceful| check_failover(sync, slow, 3, is_graceful));

@@ -38,6 +38,7 @@ async fn a_key_that_cannot_be_a_boundary_is_rejected_with_the_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn an_order_is_repeated_and_the_response_comes_before_the_deadline() {
     let encoding = storage::boundary::before_raw_prefix(b"d").unwrap();
     let check = async |is_exact: bool, key: &'static str, boundary: Bytes| {

@@ -123,6 +123,7 @@ fn calls() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn whatever_is_called_there_is_an_answer_and_ids_and_time_go_on() {
     let runtime = Runtime::new().unwrap();
     let scheduler = runtime.block_on(TestScheduler::bootstrapped());

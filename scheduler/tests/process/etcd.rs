@@ -46,6 +46,7 @@ async fn follow(url: String, from: i64, last: i64) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn any_scheduler_serves_etcds_clients_while_leaders_are_killed() {
     let mut group = Group::start().await;
     let url = |group: &Group, number: usize| format!("http://{}", group.addresses[number]);
@@ -93,6 +94,7 @@ async fn any_scheduler_serves_etcds_clients_while_leaders_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_member_without_a_quorum_serves_serializable_reads_and_no_others() {
     let mut group = Group::start().await;
     let survivor = (group.leader().await + 1) % 3;

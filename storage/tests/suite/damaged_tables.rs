@@ -54,6 +54,7 @@ fn name(table: &Path) -> &str {
 
 /// What the rest of this file is for. If a later version of RocksDB behaves better, some of it can go.
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn newer_data_hides_damage_from_readers_and_not_from_the_engine() {
     for (part, takes_tables) in [(0.5, true), (0.01, false)] {
         let (folder, table) = damaged(Cf::Raw, part);
@@ -86,6 +87,7 @@ fn newer_data_hides_damage_from_readers_and_not_from_the_engine() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_renewed_column_family_has_all_that_can_be_read() {
     for (cf, crash) in [(Cf::Raw, false), (Cf::Raw, true), (Cf::Default, false), (Cf::Default, true)] {
         let (folder, table) = damaged(cf, 0.5);

@@ -185,6 +185,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_returning_store_gets_its_backlog_once_and_leaders_afterwards() {
     let mut scenario = Scenario::usual(Config::default());
     scenario.run(|_, _| {}).assert_harmless();

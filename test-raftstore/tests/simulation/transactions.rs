@@ -10,6 +10,7 @@ use test_raftstore::sim::{Settings, Simulation};
 use crate::run_clean;
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn the_safe_point_of_a_sweep_is_no_event_of_its_region() {
     Simulation::with_settings(71, Settings::transactions()).run().unwrap_or_else(|failure| panic!("{failure}"));
 }

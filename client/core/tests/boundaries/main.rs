@@ -123,6 +123,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
     fn scans_return_their_range_in_both_directions(case in case()) {
         for (mode, reverse) in Mode::ALL.into_iter().flat_map(|mode| [(mode, false), (mode, true)]) {
             prop_assert_eq!(case.scan(mode, reverse), case.pairs(mode, reverse), "{:?}, reverse: {}", mode, reverse);

@@ -187,6 +187,7 @@ fn a_late_request_of_an_interrupted_flashback_leaves_no_part_closed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_repeated_flashback_leaves_no_snapshot_half_reverted() {
     for second_steps in (0..50).step_by(5) {
         at_every_step(|case, _interrupted| {

@@ -75,6 +75,7 @@ fn a_later_version_is_accepted_once_a_requested_safe_point_has_passed_the_first(
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_primary_in_a_closed_region_of_an_earlier_release_costs_one_repetition() {
     let (keys, mut failures) = (["a", "d"], 0);
     for more_steps in 0..12 {

@@ -6,6 +6,7 @@ use super::*;
 use crate::maintenance::STEP_TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_range_deletion_outlasts_a_stall_of_the_disks() {
     let cluster = Cluster::start().await;
     commit(&cluster.admin, "a").await;

@@ -338,6 +338,7 @@ fn a_forced_lock_comes_with_the_newest_value() {
 
 /// 64 clients add to one counter for some seconds. After a conflict they look again, or, as users of the official Rust client do, begin anew.
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn nobody_starves() {
     for begin_anew in [true, false] {
         let world = World::new();

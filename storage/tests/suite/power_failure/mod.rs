@@ -36,6 +36,7 @@ fn logs(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn a_database_opens_after_tables_were_taken_in_and_the_power_failed() {
     // Each time the log ends at another place of what was in the file before. Where an old record begins there, it looks like more of the log.
     for round in 0..4_u32 {

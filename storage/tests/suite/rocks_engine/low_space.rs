@@ -86,6 +86,7 @@ fn sst_files(directory: &TempDir) -> BTreeSet<(u64, u64)> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn scattered_deletes_are_compacted_in_steps_that_fit() {
     for trigger in ["reclaim", "flush", "restart"] {
         let directory = TempDir::new().unwrap();

@@ -211,6 +211,7 @@ async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transact
 
 /// Who does not read costs a store no more than a bound, and misses nothing when he goes on.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {
     let config =
         "[server]\nfeed-memory = \"1MiB\"\nrequest-memory = \"96MiB\"\n[raftstore]\nmax-entry-size = \"256KiB\"\n";

@@ -88,6 +88,7 @@ async fn leave_locks(cluster: &Cluster) -> [&'static str; 5] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_collection_of_garbage_ends_them_all_and_takes_nothing_that_is_committed() {
     let cluster = Cluster::start_with_stable_leaders().await;
     let committed = leave_locks(&cluster).await;

@@ -37,6 +37,7 @@ async fn stages_of(cluster: &Cluster, store: usize, command: &str, stage: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_write_is_logged_with_its_stages_and_without_its_data_up_to_a_rate_limit() {
     let cluster = start("0s").await;
     let raw = cluster.client().await.raw();

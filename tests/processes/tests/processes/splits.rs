@@ -129,6 +129,7 @@ async fn regions_that_grow_are_split_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operator_allows_it() {
     let settings = "[raftstore]\nregion-max-size = \"48KiB\"\nregion-split-size = \"32KiB\"\n\
                     split-check-interval = \"200ms\"\n";

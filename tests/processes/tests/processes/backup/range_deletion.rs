@@ -60,6 +60,7 @@ async fn concurrent_stores_lose_no_announcement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn without_space_for_its_range_a_deletion_counts_for_the_whole_keyspace() {
     let cluster = cluster_of(1).await;
     let client = cluster.client().await;

@@ -75,6 +75,7 @@ async fn an_insert_keeps_its_condition_through_later_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
 async fn a_transaction_may_exceed_a_raft_entry_in_one_region() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await.transactions();

@@ -62,6 +62,7 @@ fn parses(command: &[String], flag: Option<&str>) -> bool {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=ci"]
 fn commands_and_flags_are_accepted() {
     let mut refused = Vec::new();
     for entry in entries("commands.txt") {
