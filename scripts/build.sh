@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles the four programs, and shows the progress. With OPTIMIZE=1 it compiles the release programs.
+# Compiles the four programs, and shows the progress. With OPTIMIZE=1 it always compiles all release programs.
 #
 #   scripts/build.sh                     all of them
 #   scripts/build.sh --servers           only the store and the scheduler, and tinykv-ctl
@@ -18,7 +18,8 @@ case ${1:-} in
   *) options=("${PROGRAMS[@]/#/--bin=}") ;;
 esac
 # A development build selects no packages, so that it has the features of `cargo test` and shares its crates.
-if is_optimized; then options+=(--release "${PROGRAM_PACKAGES[@]}"); fi
+# A release build is never partial, because cargo would compile the servers again for another selection of programs.
+if is_optimized; then options=(--release "${PROGRAM_PACKAGES[@]}" --bins); fi
 claim_target_folder
 if [[ ! -e $(programs_folder)/tinykv-server ]]; then
   say "the first build takes several minutes; docs/contribute/building.md has the times"
