@@ -31,3 +31,5 @@ jobs:
             '.cargo/config.toml', 'scripts/linters/*', 'storage/rocksdb-library/**') }}
           restore-keys: rocksdb-${{ runner.os }}-${{ hashFiles('target/compiler') }}-
       - run: bash .ci/run
+        env:
+          CARGO_INCREMENTAL: "0" # The compiler's incremental state could fill a hosted runner's disk.
