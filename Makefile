@@ -80,9 +80,8 @@ status: ## show the processes of the local cluster (DATA=.cluster)
 	@bash scripts/cluster.sh status
 
 .PHONY: shell
-shell: export OPTIMIZE ?= $(if $(shell grep -sx OPTIMIZE=1 "$(or $(DATA),.cluster)/cluster.env"),1,0)
-shell: build ## open an interactive shell on a running cluster (PD_PORT=2379)
-	@"$(target)/$(if $(filter 1,$(OPTIMIZE)),release,debug)/tinykv" --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
+shell: ## open an interactive shell on a running cluster (DATA=.cluster PD_PORT=2379)
+	@bash scripts/cluster.sh shell
 
 .PHONY: sql
 sql: ## start a TinySQL or TiDB 4.0 server on the cluster, and open a SQL prompt (SQL_SERVER=path SQL_PORT=4000)

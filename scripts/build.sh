@@ -19,9 +19,10 @@ case ${1:-} in
 esac
 # A development build selects no packages, so that it has the features of `cargo test` and shares its crates.
 # A release build is never partial, because cargo would compile the servers again for another selection of programs.
-if is_optimized; then options=(--release "${PROGRAM_PACKAGES[@]}" --bins); fi
+activity=building
+if is_optimized; then options=(--release "${PROGRAM_PACKAGES[@]}" --bins) activity='building with OPTIMIZE=1'; fi
 claim_target_folder
 if [[ ! -e $(programs_folder)/tinykv-server ]]; then
   say "the first build takes several minutes; docs/contribute/building.md has the times"
 fi
-with_progress building cargo build "${options[@]}"
+with_progress "$activity" cargo build "${options[@]}"

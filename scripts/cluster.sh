@@ -5,6 +5,7 @@
 #   scripts/cluster.sh start N           restart store N (or: start scheduler, start scheduler-2)
 #   scripts/cluster.sh kill N            send SIGKILL to store N (or: kill scheduler, kill scheduler-2)
 #   scripts/cluster.sh status            print one line per process
+#   scripts/cluster.sh shell             open the interactive shell of tinykv
 #   scripts/cluster.sh stop              send SIGTERM to all processes, wait until they exit
 #   scripts/cluster.sh clean-data        delete the data of a stopped cluster
 #
@@ -517,6 +518,22 @@ clean_data() {
   say "removed the cluster's data from $DATA"
 }
 
+open_shell() {
+  local flags=() addresses
+  # Another port than the recorded one names another cluster, to which none of the recorded settings applies.
+  if [[ -z ${PD_PORT:-} ]] || grep -qsxF "PD_PORT=$PD_PORT" "$DATA/cluster.env"; then
+    [[ -z $prefix || -f $DATA/cluster.env ]] || die "there is no cluster in $DATA; correct DATA, or set PD_PORT"
+    load_settings
+    set_flags operator
+    addresses=$(scheduler_addresses)
+  else
+    addresses=127.0.0.1:$PD_PORT
+  fi
+  bash scripts/setup.sh cluster
+  bash scripts/build.sh
+  exec "$(programs_folder)/tinykv" --scheduler "$addresses" "${flags[@]}"
+}
+
 usage() {
   sed -n '2,/^set /s/^# \{0,1\}//p' "$0"
 }
@@ -526,6 +543,7 @@ case ${1:-}/$# in
   start/2) start_one "$2" ;;
   kill/2) kill_one "$2" ;;
   status/1) status ;;
+  shell/1) open_shell ;;
   stop/1) stop_all ;;
   clean-data/1) clean_data ;;
   help/1 | --help/1 | -h/1) usage ;;
