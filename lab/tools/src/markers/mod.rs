@@ -155,7 +155,7 @@ impl Markers {
     }
 }
 
-/// A Cargo.toml that allows what nobody uses, if it has lints: the workspace has them for most crates, some have their own.
+/// A Cargo.toml without the lints that stubs trigger. The workspace has the lints of most crates; some have their own.
 #[cfg(feature = "full")]
 pub fn without_warnings(manifest: &str) -> String {
     let has = |table: &&str| manifest.contains(&format!("\n[{table}.clippy]\n"));
@@ -166,7 +166,10 @@ pub fn without_warnings(manifest: &str) -> String {
     if after.starts_with(reason) {
         return manifest.to_owned();
     }
+    let clippy = format!("\n[{table}.clippy]\n");
+    let signatures = "# The exercises' signatures are given.\nboxed_local = \"allow\"\nptr_arg = \"allow\"\n";
     format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}")
+        .replace(&clippy, &format!("{clippy}{signatures}"))
 }
 
 fn may_have_exercises(name: &str) -> bool {
