@@ -111,7 +111,8 @@ impl Bench {
         eprintln!("{}", self.parameters());
         if cfg!(unoptimized) {
             eprintln!(
-                "This is a development build. For the fast one: make stop cluster OPTIMIZE=1; target/release/tinykv bench"
+                "This is a development build. For the fast one, stop the cluster, add OPTIMIZE=1 to make cluster, and \
+                 use target/release/tinykv."
             );
         }
         self.load(client, records).await?;
