@@ -522,8 +522,8 @@ open_shell() {
   local flags=() addresses
   # Another port than the recorded one names another cluster, to which none of the recorded settings applies.
   if [[ -z ${PD_PORT:-} ]] || grep -qsxF "PD_PORT=$PD_PORT" "$DATA/cluster.env"; then
-    [[ -z $prefix || -f $DATA/cluster.env ]] || die "there is no cluster in $DATA; correct DATA, or set PD_PORT"
     load_settings
+    [[ -z $prefix || -f $DATA/cluster.env ]] || say "there is no cluster in $DATA; using the default port $PD_PORT" >&2
     set_flags operator
     addresses=$(scheduler_addresses)
   else
