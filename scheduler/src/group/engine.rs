@@ -28,6 +28,11 @@ impl<E> Replicated<E> {
     pub fn new(engine: E, session: u64, group: Arc<dyn Proposer>) -> Self {
         Self { engine, session, group }
     }
+
+    #[cfg(feature = "shell")]
+    pub(crate) fn session(&self) -> u64 {
+        self.session
+    }
 }
 
 impl<E: Clone> Clone for Replicated<E> {

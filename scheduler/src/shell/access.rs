@@ -20,6 +20,9 @@ use crate::state::{Error, Result};
 
 /// How long a request waits for those before it.
 pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The error after that time.
+pub(super) const BUSY: &str =
+    "the scheduler is busy: earlier requests wait for a disk; retry, and run `tinykv-ctl health`";
 
 /// What was loaded in a session, and its number.
 pub(crate) type Loaded<T> = Mutex<Option<(u64, T)>>;
@@ -149,9 +152,8 @@ impl<E: Engine> Node<E> {
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>, timeout: Duration) -> storage::Result<MutexGuard<'_, T>> {
-    mutex.try_lock().or_else(|| blocking(|| mutex.try_lock_for(timeout))).ok_or_else(|| {
-        storage::Error::server_is_busy(
-            "the scheduler is busy: earlier requests wait for a disk; retry, and run `tinykv-ctl health`",
-        )
-    })
+    mutex
+        .try_lock()
+        .or_else(|| blocking(|| mutex.try_lock_for(timeout)))
+        .ok_or_else(|| storage::Error::server_is_busy(BUSY))
 }

@@ -15,7 +15,7 @@ use security::Security;
 use slog::{Logger, info, warn};
 use std::sync::Arc;
 use storage::Engine;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::error::{Error, Result};
@@ -65,8 +65,6 @@ impl<E: Engine> MemberService<E> {
         let (mut view, mut is_proposed) = (self.0.replica.view(), false);
         loop {
             let asked = self.0.replica.drive(|member, _| ask(member));
-            // To ask is a change, too. One that comes in between is made up for by the next tick.
-            view.mark_unchanged();
             is_proposed |= asked == Ok(Progress::Pending);
             let refused = match asked {
                 Ok(Progress::Done) => return Ok(()),
@@ -77,7 +75,9 @@ impl<E: Engine> MemberService<E> {
                 Err(refused @ Refused::Needed(_)) => Some(refused),
                 Err(refused) => return Err(Status::failed_precondition(refused.to_string())),
             };
-            if timeout_at(deadline, view.changed()).await.is_err() {
+            // The view does not signal all progress, such as that of the log.
+            let _unchanged = timeout(Duration::from_millis(TICK_MS), view.changed()).await;
+            if Instant::now() >= deadline {
                 return Err(match refused {
                     Some(refused) => Status::failed_precondition(refused.to_string()),
                     None => Status::unavailable("the membership change is still in progress: try again"),

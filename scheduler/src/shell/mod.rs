@@ -2,7 +2,7 @@
 //!
 //! Threads: tokio's, one that ticks the group, and one that writes its log. The state machine, the timestamp oracle
 //! and the group member have a mutex each. They are locked in this order, and never held across an await. The member's
-//! is not held during a write; `access.rs` says when the others are.
+//! is not held during a write; `access.rs` says when the others are. `lanes.rs` bounds the threads that wait.
 
 // Only the shell may use clocks and randomly ordered maps: the simulator replays the rest of the crate.
 #![allow(clippy::disallowed_types)]
@@ -17,6 +17,7 @@ pub(crate) mod ext;
 mod forwarding;
 mod health;
 mod http;
+mod lanes;
 pub mod logging;
 mod members;
 mod node;
@@ -26,6 +27,7 @@ mod placement;
 #[cfg(feature = "rocksdb")]
 pub mod process;
 mod query_region;
+mod quota;
 mod replica;
 mod reply;
 mod schedule_config;

@@ -19,6 +19,7 @@ use super::clock::Clock;
 use super::ext::clocks::ClusterTime;
 use super::ext::etcd::EtcdState;
 use super::http::{Counters, History};
+use super::lanes::Lanes;
 use super::replica::Replica;
 use super::reply::Reply;
 use super::streams::HeartbeatStreams;
@@ -75,6 +76,7 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) counters: Counters,
     pub(crate) history: History,
+    pub(super) lanes: Arc<Lanes>,
     pub(super) cluster: SharedCluster<E>,
     pub(super) oracle: Loaded<TimestampOracle<E>>,
     /// The last session in which enough stores were found to have reported.
@@ -108,6 +110,7 @@ impl<E: Engine> Node<E> {
             heartbeat_streams: HeartbeatStreams::default(),
             counters: Counters::new(),
             history: History::default(),
+            lanes: Arc::default(),
             oracle: Loaded::default(),
             reported_session: AtomicU64::new(0),
             etcd: EtcdState::default(),

@@ -15,6 +15,7 @@ use super::ext::gc::redaction::redacted;
 use super::ext::scatter::split_and_scatter;
 use super::ext::split_at::split_regions_in_time;
 use super::http::Load;
+use super::lanes::Lane;
 use super::node::{Cluster, Node};
 use super::query_region;
 use super::streams::{self, Answers};
@@ -55,7 +56,7 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn tso(&self, request: Request<Streaming<TsoRequest>>) -> Answer<Self::TsoStream> {
-        Ok(Response::new(streams::serve(self.0.clone(), request.into_inner(), streams::on_tso)))
+        Ok(Response::new(streams::serve(self.0.clone(), request.into_inner(), Lane::Timestamps, streams::on_tso)))
     }
 
     async fn get_min_ts(&self, request: Request<GetMinTsRequest>) -> Answer<GetMinTsResponse> {
@@ -177,7 +178,12 @@ impl<E: Engine> Pd for PdService<E> {
         &self,
         request: Request<Streaming<RegionHeartbeatRequest>>,
     ) -> Answer<Self::RegionHeartbeatStream> {
-        Ok(Response::new(streams::serve(self.0.clone(), request.into_inner(), streams::on_region_heartbeat)))
+        Ok(Response::new(streams::serve(
+            self.0.clone(),
+            request.into_inner(),
+            Lane::Stores,
+            streams::on_region_heartbeat,
+        )))
     }
 
     async fn get_region(&self, request: Request<GetRegionRequest>) -> Answer<GetRegionResponse> {
@@ -199,7 +205,8 @@ impl<E: Engine> Pd for PdService<E> {
         &self,
         request: Request<Streaming<QueryRegionRequest>>,
     ) -> Answer<ResponseStream<QueryRegionResponse>> {
-        Ok(Response::new(Box::pin(streams::serve(self.0.clone(), request.into_inner(), query_region::on_query))))
+        let responses = streams::serve(self.0.clone(), request.into_inner(), Lane::Lookups, query_region::on_query);
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Answer<ScanRegionsResponse> {

@@ -85,7 +85,7 @@ impl<E: Engine> Replica<E> {
         replica
     }
 
-    /// What the member says of itself, and whenever that changes.
+    /// The member's current view. Receivers are not woken when only the session or the applied index changes.
     pub(crate) fn view(&self) -> watch::Receiver<View> {
         self.view.subscribe()
     }
@@ -197,7 +197,7 @@ impl<E: Engine> Replica<E> {
         if !Arc::ptr_eq(&view.members, &self.view.borrow().members) {
             self.transport.know(view.members.values());
         }
-        self.view.send_replace(view);
+        publish(&self.view, view);
         self.changed.notify_all();
     }
 
@@ -348,6 +348,15 @@ impl<E: Engine> Replica<E> {
     }
 }
 
+/// Every stream waits on the view, so what changes with each tick and write is replaced silently.
+fn publish(sender: &watch::Sender<View>, new: View) {
+    sender.send_if_modified(|view| {
+        let role = |view: &View| (view.leads, view.leader_id, view.term, view.failure.is_some());
+        let old = std::mem::replace(view, new);
+        role(&old) != role(view) || !Arc::ptr_eq(&old.members, &view.members) || old.learners != view.learners
+    });
+}
+
 /// The threads that tick and write.
 pub(crate) struct Threads<E: Engine> {
     replica: Arc<Replica<E>>,
@@ -372,5 +381,27 @@ pub(crate) fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
         _ => wait(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streams_are_woken_by_a_change_of_role_but_not_by_ticks_and_writes() {
+        let (members, learners) = Default::default();
+        let first =
+            View { leads: true, session: None, leader_id: 1, members, learners, term: 1, applied: 1, failure: None };
+        let wakes = |new: View| {
+            let (sender, view) = watch::channel(first.clone());
+            publish(&sender, View { applied: 2, ..new });
+            assert_eq!(view.borrow().applied, 2);
+            view.has_changed().unwrap()
+        };
+        assert!(!wakes(View { session: Some((1, 450)), ..first.clone() }));
+        assert!(wakes(View { leads: false, ..first.clone() }));
+        assert!(wakes(View { leader_id: 2, ..first.clone() }));
+        assert!(wakes(View { failure: Some(not_leading()), ..first.clone() }));
     }
 }

@@ -1,13 +1,14 @@
 //! The server: its port, the services and pages on it, and an orderly stop.
 
 mod gate;
+mod requests;
 
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::Endpoints;
-use listener::{Bounded, FileBudget, Http2, Listener, Protocol};
+use listener::{FileBudget, Http2, Listener, Protocol};
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -40,6 +41,7 @@ use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 
 use self::gate::{Gate, Started};
+use self::requests::RequestQuotas;
 use super::clock::Clock;
 use super::config::ClockDrift;
 use super::error::{Error, Result};
@@ -82,8 +84,6 @@ const HTTP2: Http2 = Http2 {
     // Browsers and scripts look at the pages.
     takes_http1: true,
 };
-/// The memory quota of all requests that are being received.
-const REQUEST_QUOTA_BYTES: usize = 64 << 20;
 /// Another scheduler gets this long to take the leadership over.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
@@ -147,7 +147,7 @@ pub(super) async fn serve_with<E: Engine>(
     let mut signal = stopped.clone();
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let (opener, gate) = Gate::closed();
-    let (calls, guard) = (Bounded::new(gate.clone(), REQUEST_QUOTA_BYTES), Arc::new(gate.clone()));
+    let (calls, guard) = (RequestQuotas::new(gate.clone()), Arc::new(gate.clone()));
     let serving = options.security.serve_guarded(HTTP2, calls, Some(guard), Some(gate.pages()), listener, async move {
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
@@ -223,6 +223,7 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
         calls: Routes::from(services.into_axum_router().fallback(unknown_service)).prepare(),
         pages: pages(node.clone(), options.security.clone()),
         guard: Arc::new(SchedulerGuard(node.clone())),
+        lanes: node.lanes.clone(),
         obstacle: Box::new(move || obstacle(&probed)),
     }
 }

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::lanes::Lane;
 use super::node::Node;
 use crate::group::{View, not_leading};
 use crate::state::Error;
@@ -30,6 +31,7 @@ pub(crate) type Answers<Resp> = ReceiverStream<Result<Resp, Status>>;
 pub(crate) fn serve<E, Req, Resp>(
     node: Arc<Node<E>>,
     mut requests: Streaming<Req>,
+    lane: Lane,
     handle: Handler<E, Req, Resp>,
 ) -> Answers<Resp>
 where
@@ -48,7 +50,7 @@ where
                 request = requests.message() => request,
             };
             let answer = match request {
-                Ok(Some(request)) => handle(&node, request, &answers),
+                Ok(Some(request)) => node.lanes.enter(lane).await.and_then(|_permit| handle(&node, request, &answers)),
                 Ok(None) => return,
                 Err(status) => Err(status),
             };

@@ -4,7 +4,6 @@
 //! and a connection gets more only while it holds nothing or less than is free, so stalled clients block no others.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -16,14 +15,13 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
+use super::quota::Client;
+
 const QUOTA_BYTES: usize = 128 << 20;
 /// Smaller frames are not charged. That includes the pieces of forwarded responses, which flow control bounds.
 const SMALL: usize = 64 << 10;
 pub(super) const EXHAUSTED: &str =
     "the memory quota for responses is exhausted; read pending responses, or request less data at once";
-
-/// A connection, by its remote address.
-type Client = Option<SocketAddr>;
 
 /// Marks a response that has its own reservation. It must not fail, because its request may have changed data.
 #[derive(Clone)]

@@ -19,7 +19,7 @@ async fn failed_allocation(scheduler: &TestScheduler) -> tonic::Status {
     scheduler.client().await.alloc_id(request).await.unwrap_err()
 }
 
-async fn wait_until(holds: impl AsyncFn() -> bool) {
+pub async fn wait_until(holds: impl AsyncFn() -> bool) {
     let poll = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -35,10 +35,10 @@ async fn problems(scheduler: &TestScheduler) -> Vec<String> {
 }
 
 /// Hangs a scheduler's disk until it is dropped.
-struct Hang(MemFaults);
+pub struct Hang(MemFaults);
 
 impl Hang {
-    fn of(scheduler: &TestScheduler) -> Self {
+    pub fn of(scheduler: &TestScheduler) -> Self {
         scheduler.engine.faults().hang_writes();
         Self(scheduler.engine.faults())
     }

@@ -13,18 +13,18 @@ use tonic::{Code, Streaming};
 
 use crate::common::*;
 
-fn put(key: &str, value: impl Into<bytes::Bytes>) -> PutRequest {
+pub fn put(key: &str, value: impl Into<bytes::Bytes>) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
 }
 
 /// A stream of watches.
-struct Watches {
+pub struct Watches {
     requests: Option<mpsc::Sender<WatchRequest>>,
     answers: Streaming<WatchResponse>,
 }
 
 impl Watches {
-    async fn open(scheduler: &TestScheduler) -> Self {
+    pub async fn open(scheduler: &TestScheduler) -> Self {
         let (requests, outgoing) = mpsc::channel(8);
         let answers = WatchClient::new(scheduler.channel().await).watch(ReceiverStream::new(outgoing)).await;
         Self { requests: Some(requests), answers: answers.unwrap().into_inner() }
@@ -36,13 +36,13 @@ impl Watches {
         self.next().await
     }
 
-    async fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
+    pub async fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
         let answer = self.ask(RequestUnion::CreateRequest(request)).await;
         assert!(answer.created, "{answer:?}");
         answer
     }
 
-    async fn next(&mut self) -> WatchResponse {
+    pub async fn next(&mut self) -> WatchResponse {
         timeout(BOUND, self.answers.message())
             .await
             .expect("the stream is silent")
@@ -51,7 +51,7 @@ impl Watches {
     }
 }
 
-fn create(key: &str) -> WatchCreateRequest {
+pub fn create(key: &str) -> WatchCreateRequest {
     WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 

@@ -11,6 +11,7 @@ mod disk_failures;
 mod etcd;
 mod fields;
 mod gc;
+mod isolation;
 mod keyspaces;
 mod meta_storage;
 mod pages;

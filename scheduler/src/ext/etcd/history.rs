@@ -16,11 +16,11 @@ use proto::etcdserverpb::{Event, KeyValue, event::EventType};
 const VERSION_BYTES: usize = 250;
 
 /// Keys of a request.
-pub(super) type Keys = (Bound<Bytes>, Bound<Bytes>);
+pub(crate) type Keys = (Bound<Bytes>, Bound<Bytes>);
 
 /// The keys that a request means: one, or those before `range_end`, or, with a `range_end` of one zero byte, all from
 /// `key` on.
-pub(super) fn keys(key: &Bytes, range_end: &Bytes) -> Keys {
+pub(crate) fn keys(key: &Bytes, range_end: &Bytes) -> Keys {
     let end = match &range_end[..] {
         [] => Bound::Included(key.clone()),
         [0] => Bound::Unbounded,
@@ -197,6 +197,11 @@ impl History {
         let kept = if version.is_deletion() { &mut self.sizes.past } else { self.sizes.current(&version.kv.key) };
         *kept += version.bytes();
         versions.push(version);
+    }
+
+    #[cfg(feature = "shell")]
+    pub(super) fn last_changed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.changes.range((self.revision, 0)..).map(|(_, key)| key)
     }
 
     /// The open changes in their order, each with the key as it was before.

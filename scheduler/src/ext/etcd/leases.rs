@@ -4,6 +4,7 @@
 //! never early.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use proto::etcdserverpb::KeyValue;
@@ -23,57 +24,93 @@ pub(super) struct Grant {
 pub(super) struct Lease {
     /// Seconds.
     pub ttl: i64,
-    pub ends_at_ms: u64,
     /// The keys that go with it.
     pub keys: BTreeSet<Bytes>,
 }
 
-impl Lease {
-    fn renew(&mut self, now_ms: u64) {
-        self.ends_at_ms = now_ms.saturating_add(self.ttl.unsigned_abs().saturating_mul(1000));
+#[derive(Debug)]
+struct Deadline {
+    ttl: i64,
+    ends_at_ms: u64,
+    /// Its expiry is being committed, so a renewal must not succeed.
+    is_expiring: bool,
+}
+
+fn end_of(ttl: i64, now_ms: u64) -> u64 {
+    now_ms.saturating_add(ttl.unsigned_abs().saturating_mul(1000))
+}
+
+/// A handle to the leases' deadlines, through which they can be renewed while a write waits for its commit.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Deadlines(Arc<Mutex<BTreeMap<i64, Deadline>>>);
+
+impl Deadlines {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<i64, Deadline>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Restarts a lease's TTL, and returns it in seconds.
+    pub(crate) fn renew(&self, id: i64, now_ms: u64) -> Option<i64> {
+        let mut deadlines = self.lock();
+        let deadline = deadlines.get_mut(&id).filter(|deadline| !deadline.is_expiring)?;
+        // Concurrent renewals may arrive out of order.
+        deadline.ends_at_ms = deadline.ends_at_ms.max(end_of(deadline.ttl, now_ms));
+        Some(deadline.ttl)
+    }
+
+    pub(super) fn remaining_ms(&self, id: i64, now_ms: u64) -> u64 {
+        self.lock().get(&id).map_or(0, |deadline| deadline.ends_at_ms.saturating_sub(now_ms))
+    }
+
+    pub(super) fn overdue(&self, now_ms: u64) -> Vec<i64> {
+        self.lock().iter().filter(|(_, deadline)| deadline.ends_at_ms <= now_ms).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns whether the lease is overdue, and rejects its renewals if so.
+    pub(super) fn begin_expiry(&self, id: i64, now_ms: u64) -> bool {
+        self.lock().get_mut(&id).is_some_and(|deadline| {
+            deadline.is_expiring = deadline.ends_at_ms <= now_ms;
+            deadline.is_expiring
+        })
+    }
+
+    pub(super) fn cancel_expiry(&self, id: i64) {
+        self.lock().entry(id).and_modify(|deadline| deadline.is_expiring = false);
     }
 }
 
 /// All of them by id.
 #[derive(Debug, Default)]
-pub(super) struct Leases(BTreeMap<i64, Lease>);
+pub(super) struct Leases {
+    by_id: BTreeMap<i64, Lease>,
+    pub deadlines: Deadlines,
+}
 
 impl Leases {
     pub(super) fn add(&mut self, Grant { id, ttl }: Grant, now_ms: u64) {
-        let mut lease = Lease { ttl, ..Lease::default() };
-        lease.renew(now_ms);
-        self.0.insert(id, lease);
+        self.by_id.insert(id, Lease { ttl, ..Lease::default() });
+        self.deadlines.lock().insert(id, Deadline { ttl, ends_at_ms: end_of(ttl, now_ms), is_expiring: false });
     }
 
     pub(super) fn remove(&mut self, id: i64) {
-        self.0.remove(&id);
+        self.by_id.remove(&id);
+        self.deadlines.lock().remove(&id);
     }
 
     pub(super) fn get(&self, id: i64) -> Option<&Lease> {
-        self.0.get(&id)
-    }
-
-    /// Restarts a lease's TTL, and returns it in seconds.
-    pub(super) fn renew(&mut self, id: i64, now_ms: u64) -> Option<i64> {
-        let lease = self.0.get_mut(&id)?;
-        lease.renew(now_ms);
-        Some(lease.ttl)
+        self.by_id.get(&id)
     }
 
     pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = i64> {
-        self.0.keys().copied()
-    }
-
-    pub(super) fn overdue(&self, now_ms: u64) -> Vec<i64> {
-        self.0.iter().filter(|(_, lease)| lease.ends_at_ms <= now_ms).map(|(id, _)| *id).collect()
+        self.by_id.keys().copied()
     }
 
     /// A key has changed, and goes with another lease now, or with none.
     pub(super) fn follow(&mut self, before: Option<&KeyValue>, now: &KeyValue) {
-        if let Some(lease) = before.and_then(|before| self.0.get_mut(&before.lease)) {
+        if let Some(lease) = before.and_then(|before| self.by_id.get_mut(&before.lease)) {
             lease.keys.remove(&now.key);
         }
-        if let Some(lease) = self.0.get_mut(&now.lease) {
+        if let Some(lease) = self.by_id.get_mut(&now.lease) {
             lease.keys.insert(now.key.clone());
         }
     }

@@ -42,6 +42,11 @@ use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records,
 pub use self::refusal::Refusal;
 pub use self::serializable::SerializableReader;
 pub use self::watch::{News, Watch};
+#[cfg(feature = "shell")]
+pub(crate) use self::{
+    history::{Keys, keys},
+    leases::Deadlines,
+};
 
 /// Most bytes of a request.
 pub const MAX_REQUEST_BYTES: usize = 3 << 19;
@@ -234,6 +239,12 @@ impl<E: Engine> Etcd<E> {
         watch.news(&self.history, &self.backlog)
     }
 
+    /// The keys that the newest revision has changed.
+    #[cfg(feature = "shell")]
+    pub(crate) fn last_changed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.history.last_changed_keys()
+    }
+
     /// Grants a lease. The caller chooses an unused id.
     pub fn grant(&mut self, request: &LeaseGrantRequest, now_ms: u64) -> Result<LeaseGrantResponse> {
         let (id, ttl) = (request.id, request.ttl.max(MIN_TTL));
@@ -266,20 +277,25 @@ impl<E: Engine> Etcd<E> {
 
     /// The expired leases, each of which needs a call of [`Etcd::expire`].
     pub fn overdue(&self, now_ms: u64) -> Vec<i64> {
-        self.leases.overdue(now_ms)
+        self.leases.deadlines.overdue(now_ms)
     }
 
     /// Revokes an expired lease, unless it was renewed after [`Etcd::overdue`] listed it.
     pub fn expire(&mut self, id: i64, now_ms: u64) -> Result<()> {
-        match self.leases.get(id) {
-            Some(lease) if lease.ends_at_ms <= now_ms => self.revoke(id).map(drop),
-            _ => Ok(()),
+        if self.leases.deadlines.begin_expiry(id, now_ms) {
+            self.revoke(id).inspect_err(|_| self.leases.deadlines.cancel_expiry(id))?;
         }
+        Ok(())
+    }
+
+    #[cfg(feature = "shell")]
+    pub(crate) fn deadlines(&self) -> Deadlines {
+        self.leases.deadlines.clone()
     }
 
     /// Renews a lease. A TTL of 0 in the response means that it does not exist.
     pub fn keep_alive(&mut self, id: i64, now_ms: u64) -> LeaseKeepAliveResponse {
-        let ttl = self.leases.renew(id, now_ms).unwrap_or(0);
+        let ttl = self.leases.deadlines.renew(id, now_ms).unwrap_or(0);
         LeaseKeepAliveResponse { header: header(self.revision()), id, ttl }
     }
 
@@ -289,7 +305,7 @@ impl<E: Engine> Etcd<E> {
         let Some(lease) = self.leases.get(id) else {
             return LeaseTimeToLiveResponse { header, id, ttl: -1, ..LeaseTimeToLiveResponse::default() };
         };
-        let ttl = (lease.ends_at_ms.saturating_sub(now_ms) / 1000) as i64;
+        let ttl = (self.leases.deadlines.remaining_ms(id, now_ms) / 1000) as i64;
         let keys = if request.keys { lease.keys.iter().cloned().collect() } else { Vec::new() };
         LeaseTimeToLiveResponse { header, id, ttl, granted_ttl: lease.ttl, keys }
     }

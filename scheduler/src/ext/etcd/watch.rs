@@ -62,6 +62,17 @@ impl Watch {
         self.next > revision
     }
 
+    #[cfg(feature = "shell")]
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// Skips the revisions before this one, which must have no unread event of its keys.
+    #[cfg(feature = "shell")]
+    pub(crate) fn skip_to(&mut self, revision: i64) {
+        self.next = self.next.max(revision);
+    }
+
     /// A watch that begins now, and is therefore entitled to every event that the history still has.
     pub(super) fn start(request: &WatchCreateRequest, history: &History) -> Self {
         let watch = Self::new(request, history.revision());

@@ -12,6 +12,7 @@ use proto::resource_manager::*;
 use storage::Engine;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::streams::{self, Answers};
 
@@ -68,7 +69,7 @@ impl<E: Engine> ResourceManager for ResourceGroups<E> {
         &self,
         request: Request<Streaming<TokenBucketsRequest>>,
     ) -> Answer<Self::AcquireTokenBucketsStream> {
-        Ok(Response::new(streams::serve(self.0.clone(), request.into_inner(), |_, request, _| {
+        Ok(Response::new(streams::serve(self.0.clone(), request.into_inner(), Lane::Liveness, |_, request, _| {
             let responses = request.requests.into_iter().map(grant).collect::<Result<_, _>>()?;
             Ok(TokenBucketsResponse { error: None, responses })
         })))

@@ -1,5 +1,5 @@
 //! Lets the port respond to `/health` and `/ready` before the scheduler has started, which takes long if it has to wait
-//! for the group that it joins. Every other request waits here for the end of the start.
+//! for the group that it joins. Every other request waits here for the end of the start, and then in its lane.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::service::Routes;
 
 use crate::shell::ext::etcd::remote_address;
+use crate::shell::lanes::{Lane, Lanes};
 use crate::shell::unsent::{EXHAUSTED, Unsent};
 
 const NOT_STARTED: &str = "the scheduler has not finished starting: retry, or see its /ready and its log";
@@ -31,6 +32,7 @@ pub(super) struct Started {
     pub(super) calls: Routes,
     pub(super) pages: Routes,
     pub(super) guard: Arc<dyn Guard>,
+    pub(super) lanes: Arc<Lanes>,
     /// Why the scheduler is not ready; `None` if it is.
     pub(super) obstacle: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
@@ -70,17 +72,24 @@ async fn ready(State(gate): State<Gate>) -> Response {
     let obstacle = match started {
         _ if gate.is_stopping.load(Ordering::Relaxed) => Some("stopping".to_owned()),
         None => Some("starting: loading the state, or waiting for the schedulers named by --join".to_owned()),
-        Some(started) => (started.obstacle)(),
+        Some(started) => match started.lanes.enter(Lane::Liveness).await {
+            Ok(_permit) => (started.obstacle)(),
+            Err(busy) => Some(busy.message().to_owned()),
+        },
     };
     obstacle.map_or_else(|| "ready\n".into_response(), |reason| unavailable(&reason))
 }
 
 async fn other_page(State(gate): State<Gate>, request: Request) -> Response {
     let (unsent, client) = (gate.unsent.clone(), remote_address(&request));
-    let Some(mut pages) = gate.wait().await.map(|started| started.pages.clone()) else {
+    let Some(started) = gate.wait().await else {
         return unavailable(NOT_STARTED);
     };
-    let (head, body) = pages.call(request).await.into_response().into_parts();
+    let (lane, page) = (Lane::of_page(request.uri().path()), started.pages.clone().call(request));
+    let (head, body) = match started.lanes.run(lane, page).await {
+        Ok(page) => page.into_response().into_parts(),
+        Err(busy) => return unavailable(busy.message()),
+    };
     match axum::body::to_bytes(body, usize::MAX).await.map(|page| unsent.try_charge(client, page)) {
         Ok(Some(page)) => Response::from_parts(head, page.into()),
         Ok(None) => unavailable(EXHAUSTED),
@@ -105,10 +114,13 @@ impl Service<http::Request<Body>> for Gate {
         let (gate, unsent, client) = (self.clone(), self.unsent.clone(), remote_address(&request));
         let is_watch = request.uri().path() == "/etcdserverpb.Watch/Watch";
         Box::pin(async move {
-            match gate.wait().await.map(|started| started.calls.clone()) {
-                Some(mut calls) => calls.call(request).await.map(|response| unsent.limit(client, is_watch, response)),
-                None => Ok(Status::unavailable(NOT_STARTED).into_http()),
-            }
+            let Some(started) = gate.wait().await else { return Ok(Status::unavailable(NOT_STARTED).into_http()) };
+            let (lane, call) = (Lane::of_call(request.uri().path()), started.calls.clone().call(request));
+            let response = match lane {
+                Some(lane) => started.lanes.run(lane, call).await.unwrap_or_else(|busy| Ok(busy.into_http())),
+                None => call.await,
+            };
+            response.map(|response| unsent.limit(client, is_watch, response))
         })
     }
 }

@@ -56,3 +56,14 @@ fn times_and_ids_of_leases_have_limits() {
     assert_eq!(refusal(grant(&mut etcd, 0, 5, 0)), Refusal::LeaseNotFound);
     assert_eq!(etcd.leases().leases.len(), 2);
 }
+
+#[test]
+fn a_lease_cannot_be_renewed_while_its_expiry_is_committed() {
+    let mut etcd = new();
+    grant(&mut etcd, 1, 10, 0).unwrap();
+    let deadlines = &etcd.leases.deadlines;
+    assert!(deadlines.begin_expiry(1, 10_000));
+    assert_eq!(deadlines.renew(1, 10_000), None);
+    deadlines.cancel_expiry(1);
+    assert_eq!(deadlines.renew(1, 10_000), Some(10));
+}

@@ -1,7 +1,7 @@
 //! The memory quota of responses in flight.
 //!
 //! A small request can read all keys, and the response stays in memory if the client does not read it. So a large
-//! response holds quota until its last byte is written to the socket. A request that needs more than is free is
+//! response holds quota until its last byte is written to the socket. A request that exceeds its connection's share is
 //! rejected before it changes anything.
 
 use std::pin::Pin;
@@ -10,44 +10,44 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body::Frame;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
-/// Bytes of all large answers: three times everything that there is to read.
-const ROOM: usize = 3 * crate::ext::etcd::MAX_BYTES;
+use crate::shell::quota::{Client, Quota, Reservation};
+
+/// Bytes of all large responses. If one connection holds its half, another can still read all keys.
+const ROOM: usize = 4 * crate::ext::etcd::MAX_BYTES;
 /// Responses up to this size need no quota, and are never rejected.
 const SMALL: usize = 64 << 10;
 
 /// The quota that all responses share.
-pub(super) struct AnswerMemory(Arc<Semaphore>);
+pub(super) struct AnswerMemory(Quota);
 
 impl Default for AnswerMemory {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(ROOM)))
+        Self(Quota::new(ROOM))
     }
 }
 
 impl AnswerMemory {
     /// How large an answer may be now.
-    pub(super) fn largest(&self) -> usize {
-        self.0.available_permits().max(SMALL)
+    pub(super) fn largest(&self, client: Client) -> usize {
+        self.0.available(client).max(SMALL)
     }
 
     /// Room for an answer that was no larger than that.
     /// A serializable read may be built at the same time, and then the two share what is left.
-    pub(super) fn take(&self, bytes: usize) -> Option<Taken> {
-        let bytes =
-            u32::try_from(bytes.min(self.0.available_permits())).ok().filter(|bytes| *bytes as usize > SMALL)?;
-        self.0.clone().try_acquire_many_owned(bytes).ok().map(|permit| Taken { _permit: Arc::new(permit) })
+    pub(super) fn take(&self, client: Client, bytes: usize) -> Option<Taken> {
+        let bytes = Some(bytes.min(self.0.available(client))).filter(|bytes| *bytes > SMALL)?;
+        self.0.reserve(client, bytes).map(|reservation| Taken { _reservation: Arc::new(reservation) })
     }
 }
 
 /// One response's reservation, released with its last clone. It travels in the response's extensions.
 #[derive(Clone)]
 pub(super) struct Taken {
-    _permit: Arc<OwnedSemaphorePermit>,
+    _reservation: Arc<Reservation>,
 }
 
 /// Ties a response's reservation, if any, to its bytes.

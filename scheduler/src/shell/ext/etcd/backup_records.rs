@@ -4,7 +4,6 @@ use proto::BACKUP_RECORD_PREFIX;
 use proto::backup_record::BackupRecord;
 use storage::Engine;
 
-use super::Etcd;
 use crate::shell::access::QUEUE_TIMEOUT;
 use crate::shell::node::Node;
 use crate::state::Result;
@@ -12,8 +11,7 @@ use crate::state::Result;
 impl<E: Engine> Node<E> {
     /// All valid records.
     pub(in crate::shell) fn backup_records(&self) -> Result<Vec<BackupRecord>> {
-        let etcd =
-            self.in_session(&self.etcd.loaded, QUEUE_TIMEOUT, |engine| Etcd::open(engine, self.replica.now_ms()))?;
+        let etcd = self.lock_etcd(QUEUE_TIMEOUT)?;
         Ok(etcd
             .keys_with_prefix(BACKUP_RECORD_PREFIX)
             .filter_map(|pair| BackupRecord::parse(&pair.key, &pair.value))

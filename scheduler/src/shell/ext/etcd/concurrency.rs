@@ -19,12 +19,14 @@ use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::Engine;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{Etcd, EtcdService};
+use crate::ext::etcd::keys;
 use crate::shell::node::Node;
+use crate::shell::quota::{Client, Reservation};
 use crate::shell::streams::Answers;
 use crate::state;
 
@@ -38,7 +40,7 @@ struct Waiter<E: Engine> {
     /// The proof of ownership that the client gets.
     key: LeaderKey,
     is_owner: bool,
-    _memory: OwnedSemaphorePermit,
+    _memory: Reservation,
 }
 
 impl<E: Engine> Drop for Waiter<E> {
@@ -48,7 +50,7 @@ impl<E: Engine> Drop for Waiter<E> {
         {
             let (node, key) = (self.node.clone(), self.key.clone());
             // If this fails, the key expires with its lease.
-            runtime.spawn(async move { drop(node.with_etcd(|etcd, _| release(etcd, &key))) });
+            runtime.spawn(async move { drop(node.queue_for_etcd(|etcd| release(etcd, &key)).await) });
         }
     }
 }
@@ -83,14 +85,14 @@ fn header<E: Engine>(etcd: &Etcd<E>) -> Option<ResponseHeader> {
 
 impl<E: Engine> EtcdService<E> {
     /// Charges a call that waits for changes under `name` like a watch.
-    fn reserve_memory(&self, name: &Bytes) -> Result<OwnedSemaphorePermit, Status> {
+    fn reserve_memory(&self, client: Client, name: &Bytes) -> Result<Reservation, Status> {
         let watch = WatchCreateRequest { key: name.clone(), range_end: name.clone(), ..Default::default() };
-        super::watch::reserve_memory(&self.0, &watch).map_err(Status::resource_exhausted)
+        super::watch::reserve_memory(&self.0, client, &watch).map_err(Status::resource_exhausted)
     }
 
     /// Puts the contender's key. A lease that already has one keeps its position.
-    fn enqueue(&self, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
-        let memory = self.reserve_memory(&name)?;
+    fn enqueue(&self, client: Client, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
+        let memory = self.reserve_memory(client, &name)?;
         let key = self.0.with_etcd(|etcd, now_ms| {
             let lease = match lease {
                 0 => {
@@ -116,11 +118,17 @@ impl<E: Engine> EtcdService<E> {
 
     /// Waits until all older keys are deleted, and returns the proof of ownership.
     async fn wait_for_turn(&self, mut waiter: Waiter<E>) -> Result<LeaderKey, Status> {
-        let mut revisions = self.0.etcd.revision.subscribe();
         loop {
-            revisions.mark_unchanged();
+            let wake = Arc::<Notify>::default();
             let older = RangeRequest { max_create_revision: waiter.key.rev, keys_only: true, ..queue(&waiter.name) };
-            let queue = self.0.with_etcd(|etcd, _| Ok(etcd.range(&older)?.kvs))?;
+            let (queue, _subscriptions) = self.0.with_etcd(|etcd, _| {
+                let queue = etcd.range(&older)?.kvs;
+                // Only its own key and its predecessor's matter, so a release wakes one waiter.
+                let subscribe =
+                    |kv: &KeyValue| self.0.etcd.subscriptions.subscribe(keys(&kv.key, &Bytes::new()), &wake);
+                let subscriptions: Vec<_> = queue.iter().rev().take(2).map(subscribe).collect();
+                Ok((queue, subscriptions))
+            })?;
             if queue.last().is_none_or(|last| last.key != waiter.key.key) {
                 return Err(Status::failed_precondition(
                     "the lease expired or was revoked while the client was waiting",
@@ -134,7 +142,7 @@ impl<E: Engine> EtcdService<E> {
             drop(queue);
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
-                _ = revisions.changed() => {}
+                () = wake.notified() => {}
             }
         }
     }
@@ -143,23 +151,26 @@ impl<E: Engine> EtcdService<E> {
 #[tonic::async_trait]
 impl<E: Engine> Lock for EtcdService<E> {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
+        let client = request.remote_addr();
         let LockRequest { name, lease } = request.into_inner();
-        let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(name, lease, Bytes::new())?).await?;
-        self.0.answer_etcd(|etcd, _| Ok(LockResponse { header: header(etcd), key }))
+        let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(client, name, lease, Bytes::new())?).await?;
+        self.0.answer_etcd(client, |etcd, _| Ok(LockResponse { header: header(etcd), key }))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
+        let client = request.remote_addr();
         let request = DeleteRangeRequest { key: request.into_inner().key, ..DeleteRangeRequest::default() };
-        self.0.answer_etcd(|etcd, _| Ok(UnlockResponse { header: etcd.delete_range(&request)?.header }))
+        self.0.answer_etcd(client, |etcd, _| Ok(UnlockResponse { header: etcd.delete_range(&request)?.header }))
     }
 }
 
 #[tonic::async_trait]
 impl<E: Engine> Election for EtcdService<E> {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
+        let client = request.remote_addr();
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let leader = Some(self.wait_for_turn(self.enqueue(name, lease, value)?).await?);
-        self.0.answer_etcd(|etcd, _| Ok(CampaignResponse { header: header(etcd), leader }))
+        let leader = Some(self.wait_for_turn(self.enqueue(client, name, lease, value)?).await?);
+        self.0.answer_etcd(client, |etcd, _| Ok(CampaignResponse { header: header(etcd), leader }))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
@@ -175,7 +186,7 @@ impl<E: Engine> Election for EtcdService<E> {
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let response = self.find_leader(&request.into_inner().name)?;
+        let response = self.0.with_etcd(|etcd, _| self.find_leader(etcd, &request.get_ref().name))?;
         response.map(Response::new).ok_or_else(|| Status::not_found("election: no leader"))
     }
 
@@ -183,8 +194,9 @@ impl<E: Engine> Election for EtcdService<E> {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let (responses, outgoing) = mpsc::channel(1);
+        let client = request.remote_addr();
         let (service, name) = (Self(self.0.clone()), request.into_inner().name);
-        let memory = self.reserve_memory(&name)?;
+        let memory = self.reserve_memory(client, &name)?;
         tokio::spawn(async move {
             let _memory = memory;
             if let Err(status) = service.stream_leaders(&name, &responses).await {
@@ -195,8 +207,9 @@ impl<E: Engine> Election for EtcdService<E> {
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
+        let client = request.remote_addr();
         let leader = request.into_inner().leader.unwrap_or_default();
-        self.0.answer_etcd(|etcd, _| {
+        self.0.answer_etcd(client, |etcd, _| {
             release(etcd, &leader)?;
             Ok(ResignResponse { header: header(etcd) })
         })
@@ -204,9 +217,9 @@ impl<E: Engine> Election for EtcdService<E> {
 }
 
 impl<E: Engine> EtcdService<E> {
-    fn find_leader(&self, name: &Bytes) -> Result<Option<LeaderResponse>, Status> {
+    fn find_leader(&self, etcd: &Etcd<E>, name: &Bytes) -> state::Result<Option<LeaderResponse>> {
         let oldest = RangeRequest { limit: 1, ..queue(name) };
-        let mut response = self.0.with_etcd(|etcd, _| etcd.range(&oldest))?;
+        let mut response = etcd.range(&oldest)?;
         let with_header = |kv| self.0.complete(LeaderResponse { header: response.header, kv: Some(kv) });
         Ok(response.kvs.pop().map(with_header))
     }
@@ -217,11 +230,19 @@ impl<E: Engine> EtcdService<E> {
         name: &Bytes,
         responses: &mpsc::Sender<Result<LeaderResponse, Status>>,
     ) -> Result<(), Status> {
-        let (mut revisions, mut last_sent) = (self.0.etcd.revision.subscribe(), None);
+        let (contenders, mut last_sent) = (queue(name), None);
         loop {
-            revisions.mark_unchanged();
-            let now = self.find_leader(name)?.filter(|now| now.kv != last_sent);
-            if let Some(now) = now {
+            let wake = Arc::<Notify>::default();
+            let find = self.0.queue_for_etcd(|etcd| {
+                let now = self.find_leader(etcd, name)?;
+                let relevant = match now.as_ref().and_then(|now| now.kv.as_ref()) {
+                    Some(leader) => keys(&leader.key, &Bytes::new()),
+                    None => keys(&contenders.key, &contenders.range_end),
+                };
+                Ok((now, self.0.etcd.subscriptions.subscribe(relevant, &wake)))
+            });
+            let (now, _subscription) = find.await?;
+            if let Some(now) = now.filter(|now| now.kv != last_sent) {
                 last_sent.clone_from(&now.kv);
                 if responses.send(Ok(now)).await.is_err() {
                     return Ok(());
@@ -230,7 +251,7 @@ impl<E: Engine> EtcdService<E> {
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
                 () = responses.closed() => return Ok(()),
-                _ = revisions.changed() => {}
+                () = wake.notified() => {}
             }
         }
     }

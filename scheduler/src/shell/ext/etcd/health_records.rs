@@ -9,7 +9,7 @@ use proto::pruning_record::{self, PruningRecord};
 use proto::{RESTORE_MARKER_PREFIX, RESTORE_RECEIPT_PREFIX};
 use storage::Engine;
 
-use super::{Etcd, MAX_MESSAGE_BYTES};
+use super::MAX_MESSAGE_BYTES;
 use crate::shell::node::Node;
 use crate::shell::replica::blocking;
 use crate::state::{Error, Result};
@@ -36,8 +36,7 @@ impl<E: Engine> Node<E> {
         let request = RangeRequest { key, range_end, limit: MAX_MARKERS as i64, ..Default::default() };
         // Clients that exhaust the memory for responses must not disable the health report.
         let limit = MAX_MARKERS * MAX_MESSAGE_BYTES;
-        let load = |engine| Etcd::open(engine, self.replica.now_ms());
-        let response = match self.in_session(&self.etcd.loaded, wait, load) {
+        let response = match self.lock_etcd(wait) {
             Ok(mut etcd) => {
                 etcd.limit_answers(limit);
                 etcd.range(&request)

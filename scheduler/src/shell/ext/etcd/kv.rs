@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::EtcdService;
 use crate::ext::etcd::SerializableReader;
+use crate::shell::lanes::Lane;
 use crate::state::Error;
 
 /// SQL layers read garbage collection's safe point under this key, as a decimal number, whoever collects the garbage.
@@ -19,9 +20,10 @@ const SAVED_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 #[tonic::async_trait]
 impl<E: Engine> Kv for EtcdService<E> {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let request = request.into_inner();
+        let (client, request) = (request.remote_addr(), request.into_inner());
         if request.serializable {
-            return self.0.answer_locally(|local, room| {
+            let _permit = self.0.lanes.enter(Lane::SerializableReads).await?;
+            return self.0.answer_locally(client, |local, room| {
                 let mut answer = local.range(&request, room)?;
                 if safe_point_scope(&request) == Some(None) {
                     add_safe_point(&request, &mut answer, local.gc_safe_point());
@@ -29,8 +31,12 @@ impl<E: Engine> Kv for EtcdService<E> {
                 Ok(answer)
             });
         }
-        let mut answer = self.0.answer_etcd(|etcd, _| etcd.range(&request))?;
+        let mut answer = {
+            let _permit = self.0.lanes.enter(lane_of(&request.key)).await?;
+            self.0.answer_etcd(client, |etcd, _| etcd.range(&request))?
+        };
         if let Some(keyspace) = safe_point_scope(&request) {
+            let _permit = self.0.lanes.enter(Lane::Clients).await?;
             // A keyspace that does not exist has no safe point.
             let safe_point =
                 self.0.with_cluster(|cluster| Ok(cluster.txn_safe_point(keyspace, self.0.now_ms()).unwrap_or(0)));
@@ -45,26 +51,37 @@ impl<E: Engine> Kv for EtcdService<E> {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         super::tidb_version::check(request.get_ref())?;
-        self.0.answer_etcd(|etcd, _| etcd.put(request.get_ref()))
+        let _permit = self.0.lanes.enter(lane_of(&request.get_ref().key)).await?;
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.put(request.get_ref()))
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.0.answer_etcd(|etcd, _| etcd.delete_range(request.get_ref()))
+        let _permit = self.0.lanes.enter(lane_of(&request.get_ref().key)).await?;
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.delete_range(request.get_ref()))
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         if SerializableReader::serves(request.get_ref()) {
-            return self.0.answer_locally(|local, room| local.txn(request.get_ref(), room));
+            let _permit = self.0.lanes.enter(Lane::SerializableReads).await?;
+            return self.0.answer_locally(request.remote_addr(), |local, room| local.txn(request.get_ref(), room));
         }
-        self.0.answer_etcd(|etcd, _| etcd.txn(request.get_ref()))
+        let lane = request.get_ref().compare.first().map_or(Lane::Etcd, |compare| lane_of(&compare.key));
+        let _permit = self.0.lanes.enter(lane).await?;
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.txn(request.get_ref()))
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        self.0.answer_etcd(|etcd, _| etcd.compact(request.get_ref()))
+        let _permit = self.0.lanes.enter(Lane::Etcd).await?;
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.compact(request.get_ref()))
     }
+}
+
+/// Announcements of range deletions must be renewed in time, so they do not queue behind applications' requests.
+fn lane_of(key: &[u8]) -> Lane {
+    if proto::is_reserved_etcd_key(key) { Lane::ReservedKeys } else { Lane::Etcd }
 }
 
 /// If the request reads the newest version of a safe point's key: its keyspace, or `None` for the cluster's.

@@ -7,12 +7,15 @@ use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    ResponseHeader,
 };
 use storage::Engine;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::EtcdService;
+use crate::group::not_leading;
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::streams::{Answers, serve};
 
@@ -22,18 +25,18 @@ const LOOK: Duration = Duration::from_millis(500);
 #[tonic::async_trait]
 impl<E: Engine> Lease for EtcdService<E> {
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Result<Response<LeaseGrantResponse>, Status> {
-        let mut request = request.into_inner();
+        let (client, mut request) = (request.remote_addr(), request.into_inner());
         if request.id == 0 {
             request.id = rand::random_range(1..=i64::MAX);
         }
-        self.0.answer_etcd(|etcd, now_ms| etcd.grant(&request, now_ms))
+        self.0.answer_etcd(client, |etcd, now_ms| etcd.grant(&request, now_ms))
     }
 
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        self.0.answer_etcd(|etcd, _| etcd.revoke(request.get_ref().id))
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.revoke(request.get_ref().id))
     }
 
     type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
@@ -42,31 +45,45 @@ impl<E: Engine> Lease for EtcdService<E> {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        Ok(Response::new(serve(self.0.clone(), request.into_inner(), on_keep_alive)))
+        Ok(Response::new(serve(self.0.clone(), request.into_inner(), Lane::Liveness, on_keep_alive)))
     }
 
     async fn lease_time_to_live(
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        self.0.answer_etcd(|etcd, now_ms| Ok(etcd.time_to_live(request.get_ref(), now_ms)))
+        self.0.answer_etcd(request.remote_addr(), |etcd, now_ms| Ok(etcd.time_to_live(request.get_ref(), now_ms)))
     }
 
-    async fn lease_leases(&self, _: Request<LeaseLeasesRequest>) -> Result<Response<LeaseLeasesResponse>, Status> {
-        self.0.answer_etcd(|etcd, _| Ok(etcd.leases()))
+    async fn lease_leases(
+        &self,
+        request: Request<LeaseLeasesRequest>,
+    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+        self.0.answer_etcd(request.remote_addr(), |etcd, _| Ok(etcd.leases()))
     }
 }
 
+/// Renews a lease without the state's mutex, which each write holds until its commit.
 fn on_keep_alive<E: Engine>(
     node: &Node<E>,
     request: LeaseKeepAliveRequest,
     _: &mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
-    let answer = node.with_etcd(|etcd, now_ms| Ok(etcd.keep_alive(request.id, now_ms)))?;
+    let confirm = || node.replica.session().map_err(|cause| node.refuse_etcd(cause.into()));
+    let session = confirm()?;
+    let loaded = node.etcd.deadlines.lock().clone();
+    let deadlines = match loaded {
+        Some((of, deadlines)) if of == session => deadlines,
+        _ => node.with_etcd(|etcd, _| Ok(etcd.deadlines()))?,
+    };
+    let ttl = deadlines.renew(request.id, node.replica.now_ms()).unwrap_or(0);
     // Clients count the TTL from the response. If this scheduler has stalled since the first check, a new leader may
     // have expired the lease.
-    node.with_etcd(|_, _| Ok(()))?;
-    Ok(node.complete(answer))
+    if confirm()? != session {
+        return Err(node.refuse_etcd(not_leading().into()));
+    }
+    let header = Some(ResponseHeader { revision: node.etcd.subscriptions.revision(), ..ResponseHeader::default() });
+    Ok(node.complete(LeaseKeepAliveResponse { header, id: request.id, ttl }))
 }
 
 /// Ends leases whose time is over, as long as the process runs and whenever it leads.

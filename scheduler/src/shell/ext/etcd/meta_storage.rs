@@ -3,19 +3,22 @@
 //! Reads and writes go through the KV service, so they share its limits. Each watch has a task, which keeps no events
 //! for a slow client.
 
+use std::sync::Arc;
+
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::{self, DeleteRangeRequest, RangeRequest, WatchCreateRequest};
 use proto::meta_storagepb::metastorage_server::MetaStorage;
 use proto::meta_storagepb::*;
 use proto::pdpb;
 use storage::Engine;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
+use super::subscriptions::SubscribedWatch;
 use super::watch::{OUTGOING, reserve_memory};
-use crate::ext::etcd::{News, Watch};
+use crate::ext::etcd::News;
 use crate::shell::node::Node;
 use crate::shell::streams::Answers;
 
@@ -26,10 +29,10 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
     type WatchStream = Answers<WatchResponse>;
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let GetRequest { header, key, range_end, limit, revision } = request.into_inner();
+        let (metadata, extensions, GetRequest { header, key, range_end, limit, revision }) = request.into_parts();
         self.check_cluster(header)?;
         let range = RangeRequest { key, range_end, limit, revision, ..RangeRequest::default() };
-        Ok(Kv::range(self, Request::new(range)).await?.map(|found| GetResponse {
+        Ok(Kv::range(self, Request::from_parts(metadata, extensions, range)).await?.map(|found| GetResponse {
             header: header_from(found.header),
             kvs: found.kvs,
             more: found.more,
@@ -38,17 +41,18 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let PutRequest { header, key, value, lease, prev_kv } = request.into_inner();
+        let (metadata, extensions, PutRequest { header, key, value, lease, prev_kv }) = request.into_parts();
         self.check_cluster(header)?;
         let put = etcdserverpb::PutRequest { key, value, lease, prev_kv, ..Default::default() };
-        let response = Kv::put(self, Request::new(put)).await?;
+        let response = Kv::put(self, Request::from_parts(metadata, extensions, put)).await?;
         Ok(response.map(|put| PutResponse { header: header_from(put.header), prev_kv: put.prev_kv }))
     }
 
     async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {
-        let DeleteRequest { header, key, range_end, prev_kv } = request.into_inner();
+        let (metadata, extensions, DeleteRequest { header, key, range_end, prev_kv }) = request.into_parts();
         self.check_cluster(header)?;
-        let response = Kv::delete_range(self, Request::new(DeleteRangeRequest { key, range_end, prev_kv })).await?;
+        let delete = DeleteRangeRequest { key, range_end, prev_kv };
+        let response = Kv::delete_range(self, Request::from_parts(metadata, extensions, delete)).await?;
         Ok(response.map(|done| DeleteResponse {
             header: header_from(done.header),
             deleted: done.deleted,
@@ -57,23 +61,24 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        let (client, wake) = (request.remote_addr(), Arc::<Notify>::default());
         let WatchRequest { header, key, range_end, start_revision, prev_kv } = request.into_inner();
         self.check_cluster(header)?;
         if start_revision < 0 {
             return Err(Status::invalid_argument("start_revision must not be negative"));
         }
         let request = WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
-        let watch = self.0.with_etcd(|etcd, _| Ok(etcd.watch(&request)))?;
+        let watch = self.0.queue_for_etcd(|etcd| Ok(self.0.etcd.subscriptions.watch(etcd, &request, &wake))).await?;
         if watch.is_empty() {
             return Err(Status::invalid_argument("the range is empty: range_end must be greater than key"));
         }
-        let room = reserve_memory(&self.0, &request).map_err(Status::resource_exhausted)?;
+        let room = reserve_memory(&self.0, client, &request).map_err(Status::resource_exhausted)?;
         let (responses, outgoing) = mpsc::channel(OUTGOING);
         let node = self.0.clone();
         tokio::spawn(async move {
             let _room = room;
             let outcome = tokio::select! {
-                outcome = send_events(&node, watch, &responses) => outcome,
+                outcome = send_events(&node, watch, &wake, &responses) => outcome,
                 status = node.deposed() => Err(status),
                 () = responses.closed() => Ok(()),
             };
@@ -98,10 +103,17 @@ fn header_from(header: Option<etcdserverpb::ResponseHeader>) -> Option<ResponseH
 }
 
 /// Sends the watch's events until the client goes, or the next event has been compacted.
-async fn send_events<E: Engine>(node: &Node<E>, mut watch: Watch, responses: &Responses) -> Result<(), Status> {
-    let mut revisions = node.etcd.revision.subscribe();
+async fn send_events<E: Engine>(
+    node: &Node<E>,
+    mut watch: SubscribedWatch,
+    wake: &Notify,
+    responses: &Responses,
+) -> Result<(), Status> {
     loop {
-        let (news, revision) = node.with_etcd(|etcd, _| Ok((etcd.news(&mut watch), etcd.revision())))?;
+        while watch.is_up_to(node.etcd.subscriptions.revision()) {
+            wake.notified().await;
+        }
+        let (news, revision) = node.queue_for_etcd(|etcd| Ok((watch.news(etcd), etcd.revision()))).await?;
         let header = |error| Some(ResponseHeader { cluster_id: node.cluster_id, revision, error });
         let response = match news {
             News::Events(events) => WatchResponse { header: header(None), compact_revision: 0, events },
@@ -114,9 +126,6 @@ async fn send_events<E: Engine>(node: &Node<E>, mut watch: Watch, responses: &Re
             }
         };
         if !response.events.is_empty() && responses.send(Ok(response)).await.is_err() {
-            return Ok(());
-        }
-        if revisions.wait_for(|newest| !watch.is_up_to(*newest)).await.is_err() {
             return Ok(());
         }
     }

@@ -17,34 +17,39 @@ mod links;
 mod local;
 mod meta_storage;
 mod route;
+mod subscriptions;
 mod tidb_version;
 mod to_leader;
 mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use parking_lot::MappedMutexGuard;
 use prost::Message;
 use proto::etcdserverpb::{self, ResponseHeader};
 use proto::{v3electionpb, v3lockpb};
 use storage::Engine;
-use tokio::sync::{Semaphore, watch as published};
 use tonic::{Response, Status};
 
 use self::answers::{AnswerMemory, Taken};
 pub(crate) use self::lease::end_leases;
 pub(crate) use self::links::Links;
+use self::subscriptions::Subscriptions;
 pub(crate) use self::to_leader::{ToLeader, remote_address};
-use crate::ext::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
+use crate::ext::etcd::{self, Deadlines, MAX_REQUEST_BYTES, Refusal, SerializableReader};
 use crate::group::Replicated;
 use crate::shell::access::{Loaded, QUEUE_TIMEOUT};
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
+use crate::shell::quota::{Client, Quota};
 use crate::shell::replica::blocking;
 use crate::state::{Error, Result};
 
 /// Most bytes of a message: those of a request, and some around it.
 pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + (512 << 10);
 /// Bytes of memory that the watches of all clients may take.
-const WATCH_BYTES: usize = 64 << 20;
+const WATCH_BYTES: usize = 128 << 20;
 
 type Etcd<E> = etcd::Etcd<Replicated<E>>;
 
@@ -56,10 +61,10 @@ pub(crate) struct EtcdState<E> {
     loaded: Loaded<Etcd<E>>,
     /// Apart from `loaded`, which a write holds while it waits for a quorum.
     local: Mutex<SerializableReader>,
-    /// The newest revision, for those who follow keys.
-    revision: published::Sender<i64>,
-    /// Room for watches, in bytes.
-    watch_quota: Arc<Semaphore>,
+    /// Those of the loaded state, and its session.
+    deadlines: Loaded<Deadlines>,
+    subscriptions: Arc<Subscriptions>,
+    watch_quota: Quota,
     answers: AnswerMemory,
 }
 
@@ -68,17 +73,11 @@ impl<E> Default for EtcdState<E> {
         Self {
             loaded: Loaded::default(),
             local: Mutex::default(),
-            revision: published::Sender::new(0),
-            watch_quota: Arc::new(Semaphore::new(WATCH_BYTES)),
+            deadlines: Loaded::default(),
+            subscriptions: Arc::default(),
+            watch_quota: Quota::new(WATCH_BYTES),
             answers: AnswerMemory::default(),
         }
-    }
-}
-
-impl<E> EtcdState<E> {
-    /// Notifies the watches of a new revision.
-    fn tell(&self, revision: i64) {
-        self.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 }
 
@@ -119,16 +118,36 @@ answers!(v3electionpb: CampaignResponse, LeaderResponse, ProclaimResponse, Resig
 answers!(v3lockpb: LockResponse, UnlockResponse);
 
 impl<E: Engine> Node<E> {
+    /// Locks the etcd state within `timeout`, and loads it if the session is new.
+    fn lock_etcd(&self, timeout: Duration) -> Result<MappedMutexGuard<'_, Etcd<E>>> {
+        let mut new_session = None;
+        let mut etcd = self.in_session(&self.etcd.loaded, timeout, |engine| {
+            new_session = Some(engine.session());
+            Etcd::open(engine, self.replica.now_ms())
+        })?;
+        self.etcd.subscriptions.publish(&*etcd);
+        if let Some(session) = new_session {
+            *self.etcd.deadlines.lock() = Some((session, etcd.deadlines()));
+        }
+        // The previous caller's limit was that of its connection.
+        etcd.limit_answers(usize::MAX);
+        Ok(etcd)
+    }
+
+    /// [`Node::with_etcd`] for a task that is not in a lane yet.
+    async fn queue_for_etcd<R>(&self, call: impl FnOnce(&mut Etcd<E>) -> Result<R>) -> std::result::Result<R, Status> {
+        let _permit = self.lanes.enter(Lane::Etcd).await?;
+        self.with_etcd(|etcd, _| call(etcd))
+    }
+
     /// Runs a call on the etcd state, with the time for its leases.
     ///
     /// # Errors
     /// As etcd's clients know them.
     fn with_etcd<R>(&self, call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>) -> std::result::Result<R, Status> {
-        let load = |engine| Etcd::open(engine, self.replica.now_ms());
-        let mut etcd =
-            self.in_session(&self.etcd.loaded, QUEUE_TIMEOUT, load).map_err(|error| self.refuse_etcd(error))?;
+        let mut etcd = self.lock_etcd(QUEUE_TIMEOUT).map_err(|error| self.refuse_etcd(error))?;
         let outcome = call(&mut etcd, self.replica.now_ms());
-        self.etcd.tell(etcd.revision());
+        self.etcd.subscriptions.publish(&*etcd);
         outcome.map_err(|error| self.refuse_etcd(error))
     }
 
@@ -167,12 +186,13 @@ impl<E: Engine> Node<E> {
 
     fn answer_etcd<A: Answer>(
         &self,
+        client: Client,
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<A>,
     ) -> std::result::Result<Response<A>, Status> {
         let (answer, taken) = self.with_etcd(|etcd, now_ms| {
-            etcd.limit_answers(self.etcd.answers.largest());
+            etcd.limit_answers(self.etcd.answers.largest(client));
             let answer = call(etcd, now_ms)?;
-            let taken = self.etcd.answers.take(answer.encoded_len());
+            let taken = self.etcd.answers.take(client, answer.encoded_len());
             Ok((answer, taken))
         })?;
         Ok(self.respond(answer, taken))
@@ -181,14 +201,15 @@ impl<E: Engine> Node<E> {
     /// Answers from what this member has applied. `read` also gets the number of bytes that the response may take.
     fn answer_locally<A: Answer>(
         &self,
+        client: Client,
         read: impl FnOnce(&mut SerializableReader, usize) -> Result<A>,
     ) -> std::result::Result<Response<A>, Status> {
         // The first read, and the first after a compaction, load the whole history.
         let outcome = blocking(|| {
             let mut local = self.etcd.local.lock().unwrap_or_else(PoisonError::into_inner);
             local.catch_up(&self.replica.engine.snapshot())?;
-            let answer = read(&mut local, self.etcd.answers.largest())?;
-            let taken = self.etcd.answers.take(answer.encoded_len());
+            let answer = read(&mut local, self.etcd.answers.largest(client))?;
+            let taken = self.etcd.answers.take(client, answer.encoded_len());
             Ok(self.respond(answer, taken))
         });
         outcome.map_err(|error| self.refuse_etcd(error))

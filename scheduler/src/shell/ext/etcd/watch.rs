@@ -11,14 +11,16 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch as WatchService;
 use proto::etcdserverpb::{Event, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use storage::Engine;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::EtcdService;
-use crate::ext::etcd::{MAX_REQUEST_BYTES, News, Refusal, Watch};
+use super::subscriptions::SubscribedWatch;
+use super::{Etcd, EtcdService};
+use crate::ext::etcd::{MAX_REQUEST_BYTES, News, Refusal};
 use crate::shell::node::Node;
+use crate::shell::quota::{Client, Reservation};
 use crate::shell::streams::Answers;
 
 /// Answers that gRPC has not taken yet.
@@ -36,7 +38,14 @@ impl<E: Engine> WatchService for EtcdService<E> {
 
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
         let (answers, outgoing) = mpsc::channel(OUTGOING);
-        let stream = Stream { node: self.0.clone(), watches: BTreeMap::new(), next_id: 0, answers: answers.clone() };
+        let stream = Stream {
+            node: self.0.clone(),
+            client: request.remote_addr(),
+            wake: Arc::default(),
+            watches: BTreeMap::new(),
+            next_id: 0,
+            answers: answers.clone(),
+        };
         let requests = request.into_inner();
         tokio::spawn(async move {
             if let Err(End::Broken(status)) = stream.run(requests).await {
@@ -50,7 +59,7 @@ impl<E: Engine> WatchService for EtcdService<E> {
 
 /// One watch of a stream.
 struct Watcher {
-    watch: Watch,
+    watch: SubscribedWatch,
     /// As requested; 0 for a watch that began at its creation.
     start_revision: i64,
     /// Large answers come in parts.
@@ -59,13 +68,13 @@ struct Watcher {
     wants_progress: bool,
     /// It has received events since the last progress interval.
     was_told: bool,
-    _room: OwnedSemaphorePermit,
+    _room: Reservation,
 }
 
 impl Watcher {
     /// Whether the watch may be notified of progress up to `revision`. A client resumes after that revision, which must
     /// not take it to before its start.
-    fn has_reached(&self, revision: i64) -> bool {
+    fn has_reached(&mut self, revision: i64) -> bool {
         self.watch.is_up_to(revision) && revision + 1 >= self.start_revision
     }
 }
@@ -86,6 +95,9 @@ impl From<Status> for End {
 
 struct Stream<E: Engine> {
     node: Arc<Node<E>>,
+    client: Client,
+    /// Notified when one of the watches may have events.
+    wake: Arc<Notify>,
     watches: BTreeMap<i64, Watcher>,
     next_id: i64,
     answers: mpsc::Sender<Result<WatchResponse, Status>>,
@@ -95,10 +107,10 @@ impl<E: Engine> Stream<E> {
     async fn run(mut self, mut requests: Streaming<WatchRequest>) -> Result<(), End> {
         let node = self.node.clone();
         let mut deposed = std::pin::pin!(node.deposed());
-        let mut revisions = self.node.etcd.revision.subscribe();
+        let (mut revisions, wake) = (self.node.etcd.subscriptions.revisions(), self.wake.clone());
         let mut progress = interval_at(Instant::now() + PROGRESS, PROGRESS);
         let answers = self.answers.clone();
-        let (mut listens, mut is_behind, mut asked) = (true, false, false);
+        let (mut listens, mut asked) = (true, false);
         while listens || !self.watches.is_empty() {
             tokio::select! {
                 status = &mut deposed => return Err(status.into()),
@@ -108,13 +120,13 @@ impl<E: Engine> Stream<E> {
                     Some(request) => asked |= self.on_request(request).await?,
                     None => listens = false,
                 },
-                _ = revisions.changed(), if !is_behind => {}
-                () = std::future::ready(()), if is_behind => {}
+                _ = revisions.changed(), if asked => {}
+                () = wake.notified() => {}
                 _ = progress.tick() => self.send_progress().await?,
             }
             let revision = *revisions.borrow_and_update();
-            is_behind = self.send_events(revision).await?;
-            if asked && self.watches.values().all(|followed| followed.has_reached(revision)) {
+            self.send_events(revision).await?;
+            if asked && self.watches.values_mut().all(|followed| followed.has_reached(revision)) {
                 asked = false;
                 self.send(revision, WatchResponse { watch_id: NO_WATCH, ..WatchResponse::default() }).await?;
             }
@@ -129,7 +141,7 @@ impl<E: Engine> Stream<E> {
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id).await?,
             Some(RequestUnion::ProgressRequest(_)) => {
                 // Also what was written just now is told before.
-                self.revision()?;
+                self.revision().await?;
                 return Ok(true);
             }
             None => {}
@@ -141,15 +153,17 @@ impl<E: Engine> Stream<E> {
         if self.watches.remove(&watch_id).is_none() {
             return Ok(());
         }
-        self.send(self.revision()?, WatchResponse { watch_id, canceled: true, ..WatchResponse::default() }).await
+        self.send(self.revision().await?, WatchResponse { watch_id, canceled: true, ..WatchResponse::default() }).await
     }
 
-    fn revision(&self) -> Result<i64, Status> {
-        self.node.with_etcd(|etcd, _| Ok(etcd.revision()))
+    async fn revision(&self) -> Result<i64, Status> {
+        self.node.queue_for_etcd(|etcd| Ok(etcd.revision())).await
     }
 
     async fn create(&mut self, request: &WatchCreateRequest) -> Result<(), End> {
-        let (watch, revision) = self.node.with_etcd(|etcd, _| Ok((etcd.watch(request), etcd.revision())))?;
+        let subscriptions = &self.node.etcd.subscriptions;
+        let start = |etcd: &mut Etcd<E>| Ok((subscriptions.watch(etcd, request, &self.wake), etcd.revision()));
+        let (watch, revision) = self.node.queue_for_etcd(start).await?;
         let (watch_id, cancel_reason) = match self.add(request, watch) {
             Ok(watch_id) => (watch_id, String::new()),
             Err(reason) => (NO_WATCH, reason),
@@ -160,7 +174,7 @@ impl<E: Engine> Stream<E> {
     }
 
     /// Returns the watch's id, or why there is none.
-    fn add(&mut self, request: &WatchCreateRequest, watch: Watch) -> Result<i64, String> {
+    fn add(&mut self, request: &WatchCreateRequest, watch: SubscribedWatch) -> Result<i64, String> {
         if request.start_revision < 0 {
             return Err(Refusal::Compacted.to_string());
         }
@@ -180,7 +194,7 @@ impl<E: Engine> Stream<E> {
             }
             id => id,
         };
-        let room = reserve_memory(&self.node, request)?;
+        let room = reserve_memory(&self.node, self.client, request)?;
         let followed = Watcher {
             watch,
             start_revision: request.start_revision,
@@ -193,15 +207,13 @@ impl<E: Engine> Stream<E> {
         Ok(id)
     }
 
-    /// Sends each watch one batch of events. Returns true if there may be more up to this revision.
-    async fn send_events(&mut self, revision: i64) -> Result<bool, End> {
-        let behind = self.watches.iter().filter(|(_, followed)| !followed.watch.is_up_to(revision));
-        let behind: Vec<i64> = behind.map(|(id, _)| *id).collect();
-        let mut is_behind = false;
+    /// Sends one batch of events to each watch that has some up to this revision.
+    async fn send_events(&mut self, revision: i64) -> Result<(), End> {
+        let behind = self.watches.iter_mut().filter_map(|(id, it)| (!it.watch.is_up_to(revision)).then_some(*id));
+        let behind: Vec<i64> = behind.collect();
         for watch_id in behind {
             let Some(followed) = self.watches.get_mut(&watch_id) else { continue };
-            let (news, now) = self.node.with_etcd(|etcd, _| Ok((etcd.news(&mut followed.watch), etcd.revision())))?;
-            is_behind |= !followed.watch.is_up_to(revision);
+            let (news, now) = self.node.queue_for_etcd(|etcd| Ok((followed.watch.news(etcd), etcd.revision()))).await?;
             match news {
                 News::Events(events) if events.is_empty() => {}
                 News::Events(events) => {
@@ -220,12 +232,12 @@ impl<E: Engine> Stream<E> {
                 }
             }
         }
-        Ok(is_behind)
+        Ok(())
     }
 
     /// Sends progress notifications to the idle watches that have requested them.
     async fn send_progress(&mut self) -> Result<(), End> {
-        let revision = self.revision()?;
+        let revision = self.revision().await?;
         let mut quiet = Vec::new();
         for (id, followed) in &mut self.watches {
             let was_told = std::mem::take(&mut followed.was_told);
@@ -249,11 +261,12 @@ impl<E: Engine> Stream<E> {
 /// Reserves the memory of one watch.
 pub(super) fn reserve_memory<E: Engine>(
     node: &Node<E>,
+    client: Client,
     request: &WatchCreateRequest,
-) -> Result<OwnedSemaphorePermit, &'static str> {
+) -> Result<Reservation, &'static str> {
     let bytes = WATCH_BYTES + request.key.len() + request.range_end.len();
-    let room = node.etcd.watch_quota.clone().try_acquire_many_owned(bytes as u32);
-    room.map_err(|_| "etcdserver: too many requests: the memory quota for watches is exhausted")
+    let room = node.etcd.watch_quota.reserve(client, bytes);
+    room.ok_or("etcdserver: too many requests: the memory quota for watches is exhausted")
 }
 
 /// Events in parts that clients with the usual limit can read. One event is never cut.

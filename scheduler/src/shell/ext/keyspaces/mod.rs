@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 
 use crate::ext::keyspaces::{ConfigEntries, KeyspaceError, KeyspaceResult, NewKeyspace};
 use crate::group::not_leading;
+use crate::shell::lanes::Lane;
 use crate::shell::node::{Cluster, Node};
 use crate::state::Error;
 
@@ -165,7 +166,7 @@ impl<E: Engine> Keyspace for KeyspaceService<E> {
         tokio::spawn(async move {
             let mut stop = node.stop.clone();
             let status = tokio::select! {
-                status = watch(&node, &responses) => status,
+                ended = node.lanes.run(Lane::Clients, watch(&node, &responses)) => ended.unwrap_or_else(|busy| busy),
                 _ = stop.wait_for(|stopped| *stopped) => Status::unavailable("the scheduler is stopping"),
                 () = responses.closed() => return,
             };
