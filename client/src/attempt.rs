@@ -29,7 +29,7 @@ impl Leader {
     }
 }
 
-fn is_led_by(group: &GetMembersResponse, address: &str) -> bool {
+pub(crate) fn is_led_by(group: &GetMembersResponse, address: &str) -> bool {
     let Some(leader) = &group.leader else { return false };
     group.members.len() <= 1 || leader.client_urls.iter().any(|url| url.split('/').any(|part| part == address))
 }

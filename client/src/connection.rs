@@ -8,7 +8,7 @@
 
 use std::any::Any;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -24,10 +24,10 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::BoxFuture;
-use crate::attempt::while_leading;
+use crate::attempt::{is_led_by, while_leading};
 use crate::backoff::Backoff;
 use crate::choice::{choose_cluster, foreign};
-use crate::discovery::{Endpoints, Found, KEEPALIVE, Leader, discover};
+use crate::discovery::{Endpoints, Found, KEEPALIVE, Leader, cluster_of, discover, members_over};
 use crate::error::{Error, Result};
 use crate::link::Path;
 
@@ -43,6 +43,8 @@ const ELECTION: Duration = Duration::from_secs(5);
 const SILENT_FAILURE: Duration = Duration::from_secs(2);
 /// How often a client that sends through a follower tries the leader again.
 const FORWARDING_CHECK: Duration = Duration::from_secs(5);
+/// How often a client asks for the members. After a failure it may be too late: all that it knows may be gone.
+const MEMBER_CHECK: Duration = Duration::from_secs(2);
 /// How every release of the scheduler begins its rejection of a request for another cluster.
 const MISMATCH: &str = "mismatched cluster id";
 
@@ -138,7 +140,8 @@ impl Connection {
         let address = endpoints.addresses.first().ok_or(Error::NoEndpoint)?.clone();
         let channel = KEEPALIVE.connect_lazy(endpoints.remote(&address)?);
         let leader = Leader { path: Path::to(&address), address, channel, is_forwarded: false };
-        Ok(Self::start(endpoints, Found { cluster_id, leader, members: Vec::new() }, logger))
+        let members = endpoints.remembered.clone();
+        Ok(Self::start(endpoints, Found { cluster_id, leader, members }, logger))
     }
 
     /// A second connection to the same schedulers, with forwarding.
@@ -153,6 +156,7 @@ impl Connection {
         let (moves, is_silent, is_refreshing) = Default::default();
         let connection =
             Arc::new(Self { endpoints, members, cluster_id, leader, moves, is_silent, is_refreshing, logger });
+        tokio::spawn(Self::follow_members(Arc::downgrade(&connection)));
         if connection.endpoints.may_forward {
             tokio::spawn(Self::end_forwarding(Arc::downgrade(&connection)));
         }
@@ -269,6 +273,27 @@ impl Connection {
         Ok(if message.starts_with(MISMATCH) { Error::Unreachable { causes: message.clone() } } else { error })
     }
 
+    /// Keeps the list of members current, also while the client is idle. Runs until the connection is dropped.
+    async fn follow_members(connection: Weak<Self>) {
+        loop {
+            tokio::time::sleep(MEMBER_CHECK).await;
+            let Some(connection) = connection.upgrade() else { return };
+            let Leader { address, channel, is_forwarded, .. } =
+                connection.leader.read().unwrap_or_else(PoisonError::into_inner).clone();
+            match members_over(channel, &connection.endpoints, &address).await {
+                Ok(group)
+                    if cluster_of(&address, &group).is_ok_and(|id| id == connection.cluster_id)
+                        && (is_forwarded || is_led_by(&group, &address)) =>
+                {
+                    let members = connection.endpoints.addresses_of(&group.members);
+                    *connection.members.write().unwrap_or_else(PoisonError::into_inner) = members;
+                }
+                // The next call reports a scheduler of another cluster.
+                _ => _ = connection.rediscover().await,
+            }
+        }
+    }
+
     /// Returns to the leader once it can be reached again. Runs until the connection is dropped.
     async fn end_forwarding(connection: Weak<Self>) {
         loop {
@@ -307,6 +332,37 @@ impl Connection {
         });
         let response: Box<dyn Any> = self.call_erased(method, send).await?;
         Ok(*response.downcast().expect("invariant: the response comes from `send`"))
+    }
+
+    /// Like [`call`](Self::call), for a request that the scheduler rejects once it has taken effect. If a resent request
+    /// is rejected, `reached` reads the state, and returns the response if that is the request's goal.
+    pub(crate) async fn call_for_goal<Req, Resp, F, Fut>(
+        self: &Arc<Self>,
+        method: &'static str,
+        request: Req,
+        send: F,
+        reached: BoxFuture<'_, Result<Option<Resp>>>,
+    ) -> Result<Resp>
+    where
+        Req: Clone + Send + Sync,
+        Resp: Answer,
+        F: Fn(PdClient<Channel>, Req) -> Fut + Send + Sync,
+        Fut: Future<Output = std::result::Result<Response<Resp>, Status>> + Send,
+    {
+        let attempts = AtomicU32::new(0);
+        let counted = |leader, request| {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            send(leader, request)
+        };
+        let rejection = match self.call(method, request, counted).await {
+            Err(error) if !error.is_transport() && attempts.load(Ordering::Relaxed) > 1 => error,
+            result => return result,
+        };
+        match reached.await {
+            Ok(Some(response)) => Ok(response),
+            Err(error) if error.is_transport() => Err(error),
+            Ok(None) | Err(_) => Err(rejection),
+        }
     }
 
     fn call_erased<'a>(
@@ -386,7 +442,7 @@ async fn first_leader(endpoints: &Endpoints, last: &mut Error) -> Result<Found> 
             if cluster_id.is_none() {
                 cluster_id = choose_cluster(endpoints).await?;
             }
-            discover(endpoints, &[], cluster_id).await
+            discover(endpoints, &endpoints.remembered, cluster_id).await
         };
         *last = match attempt.await {
             Err(error @ Error::NoLeader { .. }) if began.elapsed() < ELECTION => error,

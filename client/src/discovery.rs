@@ -24,6 +24,8 @@ const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Default)]
 pub struct Endpoints {
     pub(crate) addresses: Vec<String>,
+    /// Members from an earlier run, which are replaced by those that a scheduler names.
+    pub(crate) remembered: Vec<String>,
     security: Security,
     /// A follower may forward requests to a leader that cannot be reached.
     pub(crate) may_forward: bool,
@@ -41,6 +43,13 @@ impl Endpoints {
     /// Sets the expected cluster id. Schedulers of other clusters are ignored.
     pub fn with_cluster_id(self, cluster_id: u64) -> Self {
         Self { cluster_id: Some(cluster_id), ..self }
+    }
+
+    /// Also asks these former members for the leader. Set the cluster id too, because an address may have been reused.
+    #[doc(hidden)]
+    pub fn with_remembered(self, members: &[String]) -> Self {
+        let remembered = members.iter().filter_map(|member| normalise(member, &self.security).ok()).collect();
+        Self { remembered, ..self }
     }
 
     /// Treats a cluster without data as unreachable, unless it has a majority of the addresses. It may be a scheduler
@@ -75,6 +84,12 @@ impl Endpoints {
             *address = normalise(address, &self.security)?;
         }
         if self.addresses.is_empty() { Err(Error::NoEndpoint) } else { Ok(self) }
+    }
+
+    /// The valid addresses of these members.
+    pub(crate) fn addresses_of(&self, members: &[pdpb::Member]) -> Vec<String> {
+        let urls = members.iter().flat_map(|member| &member.client_urls);
+        urls.filter_map(|url| normalise(url, &self.security).ok()).collect()
     }
 
     pub(crate) fn remote(&self, address: &str) -> Result<Remote> {
@@ -178,12 +193,8 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
     {
         return Err(Error::ClusterMismatch { endpoint: endpoint.to_owned(), expected, actual: cluster_id });
     }
-    let addresses_of = |member: &pdpb::Member| {
-        let urls = member.client_urls.iter();
-        urls.filter_map(|url| normalise(url, &endpoints.security).ok()).collect::<Vec<String>>()
-    };
-    let members: Vec<String> = answer.members.iter().flat_map(addresses_of).collect();
-    let urls = answer.leader.as_ref().map(addresses_of).unwrap_or_default();
+    let members = endpoints.addresses_of(&answer.members);
+    let urls = endpoints.addresses_of(answer.leader.as_slice());
     let found = |address: String, channel, is_forwarded| Found {
         cluster_id,
         leader: Leader { path: Path::to(&address), address, channel, is_forwarded },

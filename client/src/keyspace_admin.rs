@@ -63,9 +63,10 @@ impl SchedulerClient {
         config: BTreeMap<String, String>,
         id: Option<u32>,
     ) -> Result<KeyspaceMeta> {
+        let reached = Box::pin(self.keyspace_exists(name, config.clone(), id));
         let request = CreateKeyspaceRequest { header: self.connection.header(), name: name.to_owned(), config, id };
         let send = |_, request| async move { self.keyspace_admin().create_keyspace(request).await };
-        match self.connection.call("CreateKeyspace", request, send).await {
+        match self.connection.call_for_goal("CreateKeyspace", request, send, reached).await {
             Err(Error::Status { code: tonic::Code::Unimplemented, .. }) => Err(Error::Refused {
                 method: "CreateKeyspace",
                 kind: proto::pdpb::ErrorType::Unknown,
@@ -112,9 +113,13 @@ impl SchedulerClient {
         name: &str,
         config: BTreeMap<String, String>,
     ) -> Result<KeyspaceMeta> {
+        let reached = Box::pin(self.keyspace_exists(name, config.clone(), Some(id)));
         let request = RestoreKeyspaceRequest { header: self.connection.header(), id, name: name.to_owned(), config };
         let send = |_, request| async move { self.keyspace_admin().restore_keyspace(request).await };
-        required("RestoreKeyspace", self.connection.call("RestoreKeyspace", request, send).await?.keyspace)
+        required(
+            "RestoreKeyspace",
+            self.connection.call_for_goal("RestoreKeyspace", request, send, reached).await?.keyspace,
+        )
     }
 
     fn keyspace_admin(&self) -> KeyspaceAdminClient<Channel> {

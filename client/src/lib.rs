@@ -71,9 +71,10 @@
 //! |---|---|---|
 //! | [`CallError::Undetermined`] | Is applied in full or not at all | May be applied |
 //! | [`CallError::TimedOut`] | Is not applied | Is not applied, except for part of a batch or range |
-//! | Any other | Is not applied | Is rejected, but an earlier attempt, or part of a batch or range, may be applied |
+//! | Any other | Is not applied | Is not applied, except for part of a batch or range |
 //!
-//! A raw write that gets no response is sent again, so it can be applied twice. Only a compare-and-swap is not resent.
+//! A raw write that gets no response is sent again, and takes effect at most once. Before cluster format 7 it can be
+//! applied twice, and a compare-and-swap is therefore not resent.
 //!
 //! Dropping the future of a commit or a raw write leaves its result undetermined too. Before you repeat an operation
 //! that is not idempotent, read the data. A transaction can also [`insert`](client_core::Transaction::insert) a key
@@ -143,6 +144,7 @@ mod error;
 mod etcd;
 mod features;
 mod feed_hold;
+mod goals;
 mod health;
 mod keyspace;
 mod keyspace_admin;
@@ -158,6 +160,8 @@ mod safe_point_hold;
 mod safe_points;
 mod scheduler_client;
 mod scheduler_leader;
+mod session_clock;
+mod split;
 mod store_links;
 mod store_stream;
 mod stores;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::maintenance::SafePoints;
 use client_core::{Error as CallError, Unreachable};
-use proto::kvrpcpb::{MvccGetByKeyRequest, MvccInfo, SplitRegionRequest};
-use proto::{metapb, pdpb};
+use proto::kvrpcpb::{MvccGetByKeyRequest, MvccInfo};
+use proto::pdpb;
 
 use crate::cluster::Client;
 use crate::error::Error;
@@ -60,29 +60,6 @@ impl Client {
             *key = layout.user_key(key)?;
         }
         Ok(info)
-    }
-
-    /// Sends `request` to the region that contains `place`, a key in the encoding of region boundaries. Returns the
-    /// regions that result. With TLS this needs the operator role.
-    ///
-    /// # Errors
-    /// [`CallError::TimedOut`], [`CallError::Undetermined`], or [`CallError::Refused`] if the region cannot be split
-    /// there.
-    pub async fn split_region(
-        &self,
-        place: &[u8],
-        request: &SplitRegionRequest,
-    ) -> Result<Vec<metapb::Region>, CallError> {
-        let sender = self.sender();
-        let send = |store, context| async move {
-            let request = SplitRegionRequest { context: Some(context), ..request.clone() };
-            let call = sender.cluster().unary(store, |mut rpc| async move { rpc.split_region(request).await });
-            call.await.map(|mut response| (response.region_error.take(), response))
-        };
-        let mut budget = sender.budget();
-        let mut response =
-            sender.ask_with(place, send, &mut budget).await.map_err(|error| budget.write_error(error))?;
-        response.errors.pop().map_or(Ok(response.regions), |error| Err(CallError::Refused(error.abort)))
     }
 }
 

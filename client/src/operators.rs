@@ -32,8 +32,9 @@ impl SchedulerClient {
     /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn add_operator(&self, request: AddOperatorRequest) -> Result<String> {
         let request = AddOperatorRequest { header: self.connection.header(), ..request };
-        let send = |mut operators: OperatorsClient<_>, request| async move { operators.add_operator(request).await };
-        Ok(self.order("AddOperator", request, send).await?.description)
+        let send = |_, request| async move { self.connection.operators().add_operator(request).await };
+        let reached = Box::pin(self.operator_added(&request));
+        Ok(self.connection.call_for_goal("AddOperator", request.clone(), send, reached).await?.description)
     }
 
     /// Starts to remove a store permanently, and returns the number of regions with a replica on it.
@@ -45,8 +46,9 @@ impl SchedulerClient {
     /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn remove_store(&self, store_id: u64, force: bool, accept_loss: bool) -> Result<u64> {
         let request = RemoveStoreRequest { header: self.connection.header(), store_id, force, accept_loss };
-        let send = |mut operators: OperatorsClient<_>, request| async move { operators.remove_store(request).await };
-        Ok(self.order("RemoveStore", request, send).await?.regions)
+        let send = |_, request| async move { self.connection.operators().remove_store(request).await };
+        let reached = Box::pin(self.store_removed(store_id));
+        Ok(self.connection.call_for_goal("RemoveStore", request, send, reached).await?.regions)
     }
 
     /// Cancels the removal of a store.
@@ -55,8 +57,9 @@ impl SchedulerClient {
     /// [`Error::Refused`](crate::Error::Refused) if no removal is in progress.
     pub async fn keep_store(&self, store_id: u64) -> Result<()> {
         let request = KeepStoreRequest { header: self.connection.header(), store_id };
-        let send = |mut operators: OperatorsClient<_>, request| async move { operators.keep_store(request).await };
-        self.order("KeepStore", request, send).await.map(drop)
+        let send = |_, request| async move { self.connection.operators().keep_store(request).await };
+        let reached = Box::pin(self.store_kept(store_id));
+        self.connection.call_for_goal("KeepStore", request, send, reached).await.map(drop)
     }
 
     /// Sets a store's labels and leadership policy, and returns the updated store. An empty value removes a label.
@@ -106,8 +109,9 @@ impl SchedulerClient {
     /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn merge_regions(&self, source_id: u64, target_id: u64) -> Result<String> {
         let request = MergeRegionsRequest { header: self.connection.header(), source_id, target_id };
-        let send = |mut operators: OperatorsClient<_>, request| async move { operators.merge_regions(request).await };
-        Ok(self.order("MergeRegions", request, send).await?.description)
+        let send = |_, request| async move { self.connection.operators().merge_regions(request).await };
+        let reached = Box::pin(self.merged(source_id, target_id));
+        Ok(self.connection.call_for_goal("MergeRegions", request, send, reached).await?.description)
     }
 
     /// The settings of automatic region merges.

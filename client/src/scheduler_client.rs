@@ -301,7 +301,10 @@ impl SchedulerClient {
             let mut members = self.connection.members();
             async move { members.remove(request).await }
         };
-        self.connection.call("Remove", request, send).await.map(drop)
+        self.connection
+            .call_for_goal("Remove", request, send, Box::pin(self.scheduler_removed(member_id)))
+            .await
+            .map(drop)
     }
 
     /// The description and status of a region's latest operator.

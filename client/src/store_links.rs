@@ -23,7 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::connection::with_sources;
-use crate::link::{Keepalive, Path};
+use crate::link::{Keepalive, Path, address_of};
 use crate::store_stream::StoreStream;
 
 const KEEPALIVE: Keepalive = Keepalive::from_secs(1, 2);
@@ -75,7 +75,9 @@ impl Route {
     }
 
     pub(crate) async fn connect(&self) -> Result<StoreChannel, String> {
-        let channel = KEEPALIVE.connect(self.first_hop.clone()).await.map_err(|error| with_sources(&error))?;
+        let address = address_of(self.first_hop.uri());
+        let connected = KEEPALIVE.connect(self.first_hop.clone()).await;
+        let channel = connected.map_err(|error| format!("{address}: {}", with_sources(&error)))?;
         Ok(InterceptedService::new(channel, self.target.clone()))
     }
 }
@@ -88,11 +90,17 @@ pub(crate) struct Link {
     pub(crate) stream: StoreStream,
     /// For calls that have no place in the stream.
     pub(crate) channel: Arc<OnceCell<StoreChannel>>,
+    pub(crate) heartbeats: Arc<OnceCell<StoreChannel>>,
 }
 
 impl Link {
     fn open(route: Route, has_failed: bool) -> Self {
-        Self { stream: StoreStream::open(route.clone(), has_failed), route: Arc::new(route), channel: Arc::default() }
+        Self {
+            stream: StoreStream::open(route.clone(), has_failed),
+            route: Arc::new(route),
+            channel: Arc::default(),
+            heartbeats: Arc::default(),
+        }
     }
 
     /// Opens a link, and returns it if the store passes a health check over it.
@@ -130,6 +138,11 @@ impl Links {
     pub(crate) fn ready_stream(&self, store: u64) -> Option<StoreStream> {
         let links = self.by_store.read().unwrap_or_else(PoisonError::into_inner);
         links.get(&store).map(|link| &link.stream).filter(|stream| stream.is_healthy()).cloned()
+    }
+
+    pub(crate) fn is_connected(&self, store: u64) -> bool {
+        let links = self.by_store.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(&store).is_some_and(|link| link.stream.is_connected())
     }
 
     /// Opens a direct link, unless another call has opened one in the meantime.

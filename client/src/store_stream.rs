@@ -14,13 +14,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use client_core::Unreachable;
+use prost::Message;
+use proto::extpb::{CommandFields, WriteId};
+use proto::tikvpb::BatchCommandsResponse;
 use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
-use proto::tikvpb::tikv_client::TikvClient;
-use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use proto::{Extended, codec};
 use slab::Slab;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce, mpsc, oneshot};
 use tokio_stream::Stream;
+use tonic::client::Grpc;
+use tonic::codec::EncodeBuf;
 use tonic::{Code, Status};
 
 use crate::health::Health;
@@ -33,6 +37,23 @@ const QUEUE_BYTES: usize = 64 << 20;
 /// The most calls of one message, and when it is full before. One call may be larger on its own.
 const TOGETHER: usize = 256;
 const MESSAGE_BYTES: usize = 1 << 20;
+
+const CLOSED: &str = "the connection was closed";
+
+/// `BatchCommandsRequest`, with the added fields of its commands.
+#[derive(Message)]
+struct Requests {
+    #[prost(message, repeated, tag = "1")]
+    requests: Vec<Extended<Request, CommandFields>>,
+    #[prost(uint64, repeated, tag = "2")]
+    request_ids: Vec<u64>,
+}
+
+impl codec::Outgoing for Requests {
+    fn write(&self, buffer: &mut EncodeBuf<'_>) {
+        self.encode_raw(buffer);
+    }
+}
 
 /// Who waits for an answer.
 struct Reply {
@@ -48,28 +69,44 @@ impl Reply {
     }
 }
 
-/// The calls whose answers are on their way, by their numbers on the stream.
+/// What the two directions of a stream share.
+#[derive(Default)]
+struct InFlight {
+    /// The calls that were sent, by their numbers on the stream.
+    replies: Slab<Reply>,
+    /// Why the stream has ended. Nothing is sent after that.
+    end: Option<String>,
+}
+
 #[derive(Clone, Default)]
-struct Waiting(Arc<Mutex<Slab<Reply>>>);
+struct Waiting(Arc<Mutex<InFlight>>);
 
 impl Waiting {
-    fn lock(&self) -> MutexGuard<'_, Slab<Reply>> {
+    fn lock(&self) -> MutexGuard<'_, InFlight> {
         // Nothing in here panics half way through a change.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Nobody gets an answer any more. `is_too_much`: the store has closed the stream because of a message that is too large for it.
-    fn fail(&self, reason: &str, is_unsent: bool, is_too_much: bool) {
-        for reply in self.lock().drain() {
-            let is_final = is_too_much && reply.size > MESSAGE_BYTES;
+    /// Fails the calls that were sent, because the stream has ended with this status.
+    fn fail(&self, status: &Status) {
+        let (mut in_flight, reason) = (self.lock(), status.message());
+        let is_unsent = status.metadata().contains_key(proto::WAS_DRAINED);
+        let is_too_large = matches!(status.code(), Code::ResourceExhausted | Code::OutOfRange)
+            && !status.metadata().contains_key(proto::IS_TRANSIENT);
+        // If any request is too large, then the largest is. Smaller ones may have been applied.
+        let largest = in_flight.replies.iter().map(|(_, reply)| reply.size).fold(MESSAGE_BYTES + 1, usize::max);
+        for reply in in_flight.replies.drain() {
+            let is_final = is_too_large && reply.size == largest;
             reply.send(Err(Unreachable { reason: reason.to_owned(), is_unsent, is_final }));
         }
+        in_flight.end = Some(reason.to_owned());
     }
 }
 
 /// A command on its way.
 struct Call {
     command: Cmd,
+    id: Option<WriteId>,
     reply: Reply,
     _memory: OwnedSemaphorePermit,
 }
@@ -79,6 +116,7 @@ struct Call {
 pub(crate) struct StoreStream {
     calls: mpsc::Sender<Call>,
     quota: Arc<Semaphore>,
+    connection: Arc<SetOnce<Result<(), String>>>,
     /// Of a store that has failed before.
     health: Option<Arc<Health>>,
 }
@@ -88,8 +126,18 @@ impl StoreStream {
     pub(crate) fn open(route: Route, has_failed: bool) -> Self {
         let (calls, queue) = mpsc::channel(QUEUE);
         let health = has_failed.then(|| Arc::new(Health::unknown()));
-        tokio::spawn(carry(route, queue, health.clone()));
-        Self { calls, quota: Arc::new(Semaphore::new(QUEUE_BYTES)), health }
+        let connection = Arc::new(SetOnce::new());
+        tokio::spawn(carry(route, queue, health.clone(), connection.clone()));
+        Self { calls, quota: Arc::new(Semaphore::new(QUEUE_BYTES)), connection, health }
+    }
+
+    /// Waits until the stream is connected.
+    pub(crate) async fn connection(&self) -> Result<(), Unreachable> {
+        self.connection.wait().await.clone().map_err(Unreachable::unsent)
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        !self.is_broken() && self.connection.get().is_some_and(Result::is_ok)
     }
 
     /// Whether the store should be asked.
@@ -124,51 +172,49 @@ impl StoreStream {
     }
 
     /// Sends a command and waits for its answer. The caller's budget bounds both.
-    pub(crate) async fn send(&self, command: Cmd) -> Result<Answer, Unreachable> {
+    pub(crate) async fn send(&self, command: Cmd, id: Option<WriteId>) -> Result<Answer, Unreachable> {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, size: command.encoded_len() };
-        let closed = "the connection was closed";
         let memory = self.quota.clone().acquire_many_owned(reply.size.min(QUEUE_BYTES) as u32).await;
-        let call = Call { command, reply, _memory: memory.expect("invariant: the semaphore is never closed") };
-        self.calls.send(call).await.map_err(|_| Unreachable::unsent(closed))?;
-        let lost = |_| Unreachable { is_unsent: false, ..Unreachable::unsent(closed) };
+        let call = Call { command, id, reply, _memory: memory.expect("invariant: the semaphore is never closed") };
+        self.calls.send(call).await.map_err(|_| Unreachable::unsent(CLOSED))?;
+        let lost = |_| Unreachable { is_unsent: false, ..Unreachable::unsent(CLOSED) };
         answer.await.map_err(lost)?
     }
 }
 
 /// Lives as long as the stream.
-async fn carry(route: Route, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
+async fn carry(
+    route: Route,
+    queue: mpsc::Receiver<Call>,
+    health: Option<Arc<Health>>,
+    connection: Arc<SetOnce<Result<(), String>>>,
+) {
     let waiting = Waiting::default();
-    let mut outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
+    let outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
     let mut connected = route.connect().await;
     if let Some(health) = health {
         connected = health.check(connected, &route).await;
     }
-    match connected {
-        Err(reason) => {
-            // Those that wait already are told as well.
-            outbox.take_all();
-            waiting.fail(&reason, true, false);
-        }
-        Ok(channel) => {
-            let mut client = TikvClient::new(channel).max_decoding_message_size(usize::MAX);
-            let status = match receive(&mut client, outbox, &waiting).await {
-                Ok(()) => Status::unavailable("the store has closed the stream"),
-                Err(status) => status,
-            };
-            let is_too_much = matches!(status.code(), Code::ResourceExhausted | Code::OutOfRange);
-            waiting.fail(status.message(), false, is_too_much);
-        }
-    }
+    connection.set(connected.clone().map(drop)).expect("invariant: a stream connects once");
+    let status = match connected {
+        Err(reason) => Status::unavailable(reason),
+        Ok(channel) => match receive(channel, outbox, &waiting).await {
+            Ok(()) => Status::unavailable("the store has closed the stream"),
+            Err(status) => status,
+        },
+    };
+    waiting.fail(&status);
 }
 
 /// Hands answers out until there are no more.
-async fn receive(client: &mut TikvClient<StoreChannel>, outbox: Outbox, waiting: &Waiting) -> Result<(), Status> {
-    let mut answers = client.batch_commands(outbox).await?.into_inner();
+async fn receive(channel: StoreChannel, outbox: Outbox, waiting: &Waiting) -> Result<(), Status> {
+    let mut grpc = Grpc::new(channel).max_decoding_message_size(usize::MAX);
+    let mut answers = proto::client::streaming(&mut grpc, "/tikvpb.Tikv/BatchCommands", outbox).await?.into_inner();
     while let Some(BatchCommandsResponse { request_ids, responses, .. }) = answers.message().await? {
         let mut waiting = waiting.lock();
         for (id, response) in request_ids.into_iter().zip(responses) {
-            let (Some(reply), Some(answer)) = (waiting.try_remove(id as usize), response.cmd) else { continue };
+            let (Some(reply), Some(answer)) = (waiting.replies.try_remove(id as usize), response.cmd) else { continue };
             reply.send(Ok(answer));
         }
     }
@@ -185,8 +231,8 @@ struct Outbox {
 
 impl Outbox {
     /// As many of the calls at hand as fit into a message. Who waits for their answers is noted.
-    fn message(&mut self) -> BatchCommandsRequest {
-        let (mut message, mut bytes) = (BatchCommandsRequest::default(), 0);
+    fn message(&mut self) -> Option<Requests> {
+        let (mut message, mut bytes) = (Requests::default(), 0);
         let mut fits = |call: &Call| {
             let is_first = bytes == 0;
             bytes += call.reply.size;
@@ -194,24 +240,30 @@ impl Outbox {
         };
         let count = self.next.iter().take_while(|call| fits(call)).count();
         let mut waiting = self.waiting.lock();
-        for Call { command, reply, .. } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
-            message.request_ids.push(waiting.insert(reply) as u64);
-            message.requests.push(Request { cmd: Some(command) });
+        if waiting.end.is_some() {
+            return None;
         }
-        message
+        for Call { command, id, reply, .. } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
+            message.request_ids.push(waiting.replies.insert(reply) as u64);
+            let extra = id.map(|id| CommandFields::with_write_id(&command, id)).unwrap_or_default();
+            message.requests.push(Extended { base: Request { cmd: Some(command) }, extra });
+        }
+        Some(message)
     }
+}
 
-    fn take_all(&mut self) {
+/// Fails the calls that were never sent.
+impl Drop for Outbox {
+    fn drop(&mut self) {
+        let error = Unreachable::unsent(self.waiting.lock().end.as_deref().unwrap_or(CLOSED));
         self.queue.close();
-        let mut waiting = self.waiting.lock();
-        while let Ok(call) = self.queue.try_recv() {
-            waiting.insert(call.reply);
-        }
+        let queued = std::iter::from_fn(|| self.queue.try_recv().ok());
+        self.next.drain(..).chain(queued).for_each(|call| call.reply.send(Err(error.clone())));
     }
 }
 
 impl Stream for Outbox {
-    type Item = BatchCommandsRequest;
+    type Item = Requests;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -220,8 +272,8 @@ impl Stream for Outbox {
                 return Poll::Ready(None);
             }
             let message = this.message();
-            if !message.requests.is_empty() {
-                return Poll::Ready(Some(message));
+            if message.as_ref().is_none_or(|message| !message.requests.is_empty()) {
+                return Poll::Ready(message);
             }
         }
     }
@@ -236,11 +288,16 @@ mod tests {
     #[test]
     fn abandoned_calls_on_a_stalled_stream_are_bounded_in_bytes() {
         let (calls, mut queue) = mpsc::channel(QUEUE);
-        let stream = StoreStream { calls, quota: Arc::new(Semaphore::new(QUEUE_BYTES)), health: None };
+        let stream = StoreStream {
+            calls,
+            quota: Arc::new(Semaphore::new(QUEUE_BYTES)),
+            connection: Arc::default(),
+            health: None,
+        };
         let put = Cmd::RawPut(RawPutRequest { value: vec![0; 6 << 20].into(), ..Default::default() });
         let mut context = Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 {
-            assert!((0..20).all(|_| std::pin::pin!(stream.send(put.clone())).poll(&mut context).is_pending()));
+            assert!((0..20).all(|_| std::pin::pin!(stream.send(put.clone(), None)).poll(&mut context).is_pending()));
             assert_eq!(std::iter::from_fn(|| queue.try_recv().ok()).count(), 10);
         }
     }

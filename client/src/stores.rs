@@ -14,10 +14,14 @@ use bytes::Bytes;
 use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
+use proto::Extended;
 use proto::codec::{self, Codec};
-use proto::kvrpcpb::{RawCasRequest, RawCasResponse, ScanRequest, ScanResponse};
+use proto::extpb::{RawWriteExt, WriteId};
+use proto::kvrpcpb::{RawCasRequest, RawCasResponse, ScanRequest, ScanResponse, TxnHeartBeatRequest};
 use proto::kvrpcpb::{RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawScanRequest, RawScanResponse};
 use proto::metapb::{Store, StoreLabel};
+use proto::tikvpb::batch_commands_request::request::Cmd as Request;
+use proto::tikvpb::batch_commands_response::response::Cmd as Response;
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use tokio::sync::{Mutex, watch};
@@ -27,6 +31,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use crate::BoxFuture;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
+use crate::session_clock::SessionClock;
 use crate::store_links::{Link, Links, StoreChannel};
 
 /// How long a call waits for the current address of a store whose last address is known.
@@ -38,6 +43,7 @@ const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 pub struct Stores {
     scheduler: SchedulerClient,
     links: Links,
+    session_clock: SessionClock,
     /// All stores, as the scheduler has last named them.
     directory: Arc<RwLock<BTreeMap<u64, Store>>>,
     /// Held by the task that reloads the directory.
@@ -60,6 +66,7 @@ impl Stores {
         Self {
             scheduler,
             links: Links::new(security),
+            session_clock: SessionClock::default(),
             directory,
             reloading,
             place,
@@ -175,12 +182,29 @@ impl Stores {
         &self,
         store: u64,
         request: RawCasRequest,
+        id: Option<WriteId>,
     ) -> BoxFuture<'_, Result<RawCasResponse, Unreachable>> {
-        Box::pin(self.unary(store, |mut rpc| async move { rpc.raw_compare_and_swap(request).await }))
+        let request = Extended { base: request, extra: RawWriteExt::from(id) };
+        Box::pin(self.extended(store, "/tikvpb.Tikv/RawCompareAndSwap", request))
+    }
+
+    /// Sends a transaction's heartbeat on a connection of its own, where it cannot queue behind data.
+    fn heartbeat(&self, store: u64, request: TxnHeartBeatRequest) -> BoxFuture<'_, Result<Response, Unreachable>> {
+        Box::pin(async move {
+            let link = self.store(store).await?;
+            let channel =
+                link.heartbeats.get_or_try_init(|| link.route.connect()).await.map_err(Unreachable::unsent)?;
+            let response = TikvClient::new(channel.clone()).kv_txn_heart_beat(request).await;
+            Ok(Response::TxnHeartBeat(response.map_err(failed_call)?.into_inner()))
+        })
     }
 
     fn scan_regions(&self, start: Bytes, end: Bytes, limit: u32) -> BoxFuture<'_, Result<Vec<proto::pdpb::Region>>> {
-        Box::pin(async move { self.scheduler.scan_regions(&start, &end, limit).await })
+        Box::pin(async move {
+            // A client that knows a region must be able to write to it without the scheduler.
+            let lookup = self.scheduler.scan_regions(&start, &end, limit);
+            tokio::join!(lookup, self.session_clock.time(&self.scheduler)).0
+        })
     }
 
     /// The store's connection for unary calls, which is opened on first use.
@@ -196,12 +220,24 @@ impl Stores {
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
-        call(self.channel(store).await?).await.map(tonic::Response::into_inner).map_err(|status| Unreachable {
-            reason: status.message().to_owned(),
-            is_unsent: could_not_connect(&status),
-            is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
-        })
+        call(self.channel(store).await?).await.map(tonic::Response::into_inner).map_err(failed_call)
     }
+}
+
+fn failed_call(status: tonic::Status) -> Unreachable {
+    Unreachable {
+        reason: status.message().to_owned(),
+        is_unsent: could_not_connect(&status) || status.metadata().contains_key(proto::WAS_DRAINED),
+        is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
+    }
+}
+
+fn failed_lookup(error: crate::Error) -> Unreachable {
+    let is_final = matches!(
+        error,
+        crate::Error::Status { code: tonic::Code::PermissionDenied, .. } | crate::Error::ClusterMismatch { .. }
+    );
+    Unreachable { is_final, ..Unreachable::unsent(error) }
 }
 
 /// Whether a call has failed because its channel had lost the connection and found no other one: then it has not left.
@@ -223,13 +259,7 @@ impl Cluster for Stores {
     }
 
     async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let found = self.scan_regions(start, end, limit).await.map_err(|error| {
-            let is_final = matches!(
-                error,
-                crate::Error::Status { code: tonic::Code::PermissionDenied, .. } | crate::Error::ClusterMismatch { .. }
-            );
-            Unreachable { is_final, ..Unreachable::unsent(error) }
-        })?;
+        let found = self.scan_regions(start, end, limit).await.map_err(failed_lookup)?;
         Ok(found.into_iter().filter_map(located).collect())
     }
 
@@ -238,16 +268,31 @@ impl Cluster for Stores {
         Ok(kv_types::timestamp::timestamp(ts.physical as u64, ts.logical as u64))
     }
 
+    async fn session_time(&self) -> Result<Option<Duration>, Unreachable> {
+        self.session_clock.time(&self.scheduler).await.map_err(failed_lookup)
+    }
+
+    async fn wait_for_connection(&self, store: u64) -> Result<(), Unreachable> {
+        if self.links.is_connected(store) {
+            return Ok(());
+        }
+        Box::pin(async { self.store(store).await?.stream.connection().await }).await
+    }
+
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
+        let id = call.write_id();
         let incoming = match call.into_outgoing() {
+            Outgoing::Batched(Request::TxnHeartBeat(request)) => {
+                Incoming::Batched(self.heartbeat(store, request).await?)
+            }
             Outgoing::Batched(command) => {
                 let stream = match self.links.ready_stream(store) {
                     Some(stream) => stream,
                     None => Box::pin(self.store(store)).await?.stream,
                 };
-                Incoming::Batched(stream.send(command).await?)
+                Incoming::Batched(stream.send(command, id).await?)
             }
-            Outgoing::Swap(request) => Incoming::Swap(self.compare_and_swap(store, request).await?),
+            Outgoing::Swap(request) => Incoming::Swap(self.compare_and_swap(store, request, id).await?),
         };
         let other = "the response type does not match the request".to_owned();
         C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })

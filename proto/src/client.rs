@@ -91,7 +91,8 @@ pub(crate) async fn server_streaming<Q: Outgoing, A: Incoming>(
 }
 
 /// A stream of messages each way.
-pub(crate) async fn streaming<Q: Outgoing, A: Incoming>(
+#[doc(hidden)]
+pub async fn streaming<Q: Outgoing, A: Incoming>(
     grpc: &mut Grpc<impl Carrier>,
     path: &'static str,
     request: impl IntoStreamingRequest<Message = Q>,

@@ -2,7 +2,7 @@
 //!
 //! A generated struct cannot gain a field without breaking the struct literals that were written for it. So the new
 //! fields form a second message in `extpb.proto`, and the two are encoded as one. Invariant: they share no field
-//! number, which the generator checks.
+//! number, except where the second extends a nested message of the first. The generator checks that.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{self, DecodeContext, WireType};
@@ -151,9 +151,10 @@ impl Envelope {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::extpb::{BatchRequestExt, batch_request_ext::Cmd};
+    use crate::extpb::{BatchRequestExt, CommandFields, RawWriteExt, WriteId, batch_request_ext::Cmd};
+    use crate::kvrpcpb::RawPutRequest;
     use crate::metapb::{Peer, RegionEpoch};
-    use crate::tikvpb::batch_commands_request::Request;
+    use crate::tikvpb::batch_commands_request::{Request, request};
 
     #[derive(Clone, PartialEq, Message)]
     struct Role {
@@ -167,6 +168,20 @@ mod tests {
         let parts = Extended { base: RegionEpoch { conf_ver: 7, version: 8 }, extra: Role { role: 1 } };
         assert_eq!(parts.encode_to_vec(), whole);
         assert_eq!(Extended::decode(&whole[..]), Ok(parts));
+    }
+
+    #[test]
+    fn a_nested_extension_is_merged_into_its_message() {
+        let put = RawPutRequest { key: "k".into(), ..Default::default() };
+        let (id, command) = (WriteId { call: 7, ..Default::default() }, request::Cmd::RawPut(put.clone()));
+        let sent = Extended { extra: CommandFields::with_write_id(&command, id), base: Request { cmd: Some(command) } };
+        assert_eq!(Request::decode(&sent.encode_to_vec()[..]).as_ref(), Ok(&sent.base));
+        // A client in another language declares the field in the command itself.
+        let mut merged = Vec::new();
+        encoding::message::encode(15, &Extended { base: put, extra: RawWriteExt { id: Some(id) } }, &mut merged);
+        for bytes in [sent.encode_to_vec(), merged] {
+            assert_eq!(Extended::decode(&bytes[..]).as_ref(), Ok(&sent));
+        }
     }
 
     #[test]

@@ -21,8 +21,11 @@ pub const FOURTH: u32 = 4;
 /// directory of a repaired store, and was never a cluster format.
 pub const SIXTH: u32 = 6;
 
+/// The format in which regions keep the sessions of clients, and apply a raw write with an id at most once.
+pub const WRITE_SESSIONS: u32 = 7;
+
 /// The format of this version.
-pub const CURRENT: u32 = SIXTH;
+pub const CURRENT: u32 = WRITE_SESSIONS;
 
 const MARKER: &str = "+format.";
 

@@ -30,6 +30,8 @@ mod problem;
 pub mod pruning_record;
 #[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod server;
+#[doc(hidden)]
+pub mod session;
 
 #[doc(inline)]
 pub use ::eraftpb;
@@ -78,6 +80,14 @@ pub const FORWARDED_HOST: &str = "tikv-forwarded-host";
 
 /// Response metadata that marks a forwarded request. Earlier releases ignore [`FORWARDED_HOST`] and respond themselves.
 pub const WAS_FORWARDED: &str = "tinykv-forwarded";
+
+/// Metadata of the status that ends a call or stream: the store has executed no request that lacks a response.
+#[doc(hidden)]
+pub const WAS_DRAINED: &str = "tinykv-drained";
+
+/// Metadata of `RESOURCE_EXHAUSTED`: the request will fit once others have finished.
+#[doc(hidden)]
+pub const IS_TRANSIENT: &str = "tinykv-transient";
 
 /// The change feed of a store.
 #[allow(clippy::all, rustdoc::all)]

@@ -43,11 +43,15 @@ fn header(region: &Region) -> Option<RaftRequestHeader> {
 
 /// The data of an entry that writes to a region as it is now.
 pub fn encode_write(region: &Region, write: Write) -> Bytes {
+    write_command(region, write).encode_to_vec().into()
+}
+
+pub(crate) fn write_command(region: &Region, write: Write) -> RaftCmdRequest {
     let requests = match write {
         Write::Changes(changes) => changes.into_iter().map(request_of).collect(),
         Write::CompareAndSwap(swap) => vec![request_of_swap(swap)],
     };
-    RaftCmdRequest { header: header(region), requests, ..Default::default() }.encode_to_vec().into()
+    RaftCmdRequest { header: header(region), requests, ..Default::default() }
 }
 
 /// An admin command for a region as it is now.

@@ -11,6 +11,8 @@
 //! | both, `raft` and `default` | `05` | the number of the store's last start, 8 bytes |
 //! | kv, `raft` | `06` keyspace id (4 bytes), resolved and requested GC safe point | empty |
 //! | kv, `raft` | `07` | `recoverypb.GcState`, without the safe points |
+//! | kv, `raft` | `08` region id | `extpb.SessionSummary` |
+//! | kv, `raft` | `08` region id, session id | `extpb.Session` |
 //!
 //! Ids and indexes are 8 bytes, big endian, so that their order is the order of the keys.
 
@@ -22,6 +24,7 @@ const DETAIL: u8 = 0x03;
 const SNAPSHOT: u8 = 0x04;
 const START: u8 = 0x05;
 pub(crate) const SAFE_POINT: u8 = 0x06;
+pub(crate) const SESSIONS: u8 = 0x08;
 
 /// Key of the store's copy of the GC barriers, in the kv engine.
 pub(crate) const GC_STATE: &[u8] = &[0x07];
@@ -32,7 +35,7 @@ pub const STORE_IDENT: &[u8] = &[IDENT];
 /// Key of the number by which the process that runs a store tells this start of it, and how far it has come, from others.
 pub const STORE_START: &[u8] = &[START];
 
-fn with_region(prefix: u8, region_id: u64) -> Vec<u8> {
+pub(crate) fn with_region(prefix: u8, region_id: u64) -> Vec<u8> {
     let mut key = Vec::with_capacity(17);
     key.push(prefix);
     key.extend_from_slice(&region_id.to_be_bytes());

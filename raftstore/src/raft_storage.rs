@@ -8,7 +8,9 @@
 use std::{convert::Infallible, sync::Arc};
 
 use proto::{
-    errorpb, kvrpcpb, metapb,
+    errorpb,
+    extpb::WriteId,
+    kvrpcpb, metapb,
     raft_cmdpb::{AdminRequest, AdminResponse},
 };
 use storage::{
@@ -23,7 +25,7 @@ use storage::{
 
 use crate::{
     AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand,
-    ext::{flashback, lease::View, watchdog::WaitKind, write_stages},
+    ext::{flashback, lease::View, sessions, watchdog::WaitKind, write_stages},
 };
 
 /// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that
@@ -44,18 +46,19 @@ pub struct RaftStorage<E: Engine> {
     view: Option<Arc<View<E>>>,
     /// The flashback that it works for, by its start timestamp; or 0.
     flashback: u64,
+    write_id: Option<WriteId>,
 }
 
 impl<E: Engine> Clone for RaftStorage<E> {
     fn clone(&self) -> Self {
-        Self { router: self.router.clone(), view: self.view.clone(), flashback: self.flashback }
+        Self { router: self.router.clone(), view: self.view.clone(), ..*self }
     }
 }
 
 impl<E: Engine> RaftStorage<E> {
     /// A storage whose commands go through `router`.
     pub fn new(router: Router<E>) -> Self {
-        Self { router, view: None, flashback: 0 }
+        Self { router, view: None, flashback: 0, write_id: None }
     }
 
     fn header(&self, ctx: &kvrpcpb::Context) -> RequestHeader {
@@ -82,11 +85,12 @@ impl<E: Engine> RaftStorage<E> {
         guard: Option<WriteGuard>,
     ) -> Result<Option<CasOutcome>> {
         self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
+        self.write_id.map_or(Ok(()), |id| sessions::check(self.router.features(), &id, &write))?;
         let kind = WaitKind::Write { term: ctx.term };
         let (responder, response) = self.router.watch(ctx.region_id, kind, guard).map_err(from_raftstore)?;
         let sent = self.router.leases().clock_time();
         let callback = Box::new(move |result| responder.respond(Ok((result, write_stages::milestones()))));
-        self.router.write(WriteCommand { header: self.header(ctx), write, callback });
+        self.router.write_with_id(WriteCommand { header: self.header(ctx), write, callback }, self.write_id);
         let (result, milestones) = response.await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?;
         stages::report(&write_stages::divide(sent, milestones, self.router.leases().clock_time()));
         result.map_err(from_raftstore)
@@ -140,6 +144,7 @@ impl<E: Engine> KvStorage for RaftStorage<E> {
         match scope {
             Scope::Batch => Self { view: Some(Arc::new(self.router.leases().view())), ..self.clone() },
             Scope::Flashback(start_ts) => Self { flashback: start_ts, ..self.clone() },
+            Scope::Write(id) => Self { write_id: Some(id), ..self.clone() },
             _ => self.clone(),
         }
     }

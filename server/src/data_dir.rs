@@ -440,7 +440,9 @@ mod tests {
 
     #[test]
     fn a_directory_of_a_future_format_is_refused_as_newer_and_left_unchanged() {
-        for (format, rest) in [(7, &b" replicated complete\n"[..]), (41, b" tiered zone a\nkey \xff"), (8, b"\n")] {
+        for (format, rest) in
+            [(FORMAT + 1, &b" replicated complete\n"[..]), (41, b" tiered zone a\nkey \xff"), (FORMAT + 2, b"\n")]
+        {
             let tmp = tempfile::tempdir().unwrap();
             let kind = [format!("tinykv-data {format}").as_bytes(), rest].concat();
             fs::write(tmp.path().join("KIND"), &kind).unwrap();

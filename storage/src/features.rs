@@ -54,6 +54,11 @@ impl Features {
         self.0.format.load(Ordering::Relaxed) >= needed
     }
 
+    /// Whether the scheduler has reported a format below this one.
+    pub fn lacks_format(&self, needed: u32) -> bool {
+        (format::FIRST..needed).contains(&self.0.format.load(Ordering::Relaxed))
+    }
+
     /// [`require_format`](Self::require_format) for a feature of the newest format.
     ///
     /// # Errors
@@ -100,6 +105,6 @@ mod tests {
         features.clone().set(format::SECOND, true);
         assert_eq!((check(), features.exact_splits()), (Ok(()), true));
         let error = features.require_current_format("merges").unwrap_err();
-        assert!(error.to_string().contains("merges need data format 6"), "{error}");
+        assert!(error.to_string().contains("merges need data format 7"), "{error}");
     }
 }

@@ -75,6 +75,8 @@ pub enum Scope {
     /// Those of the flashback with this start timestamp, which alone can use the regions that it has closed.
     /// `proto::flashback::ANY` can use all regions.
     Flashback(u64),
+    /// One raw write, which a replicated storage applies at most once.
+    Write(proto::extpb::WriteId),
 }
 
 /// Something, such as a command's latches, that is kept until the outcome of a write is known.

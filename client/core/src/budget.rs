@@ -89,8 +89,10 @@ pub struct Budget {
     spent: [Spent; REASONS.len()],
     /// The request must not be repeated, so no attempt is abandoned.
     pub(crate) is_sent_once: bool,
-    /// A request to a leader has begun.
-    pub(crate) has_sent: bool,
+    /// The call commits a transaction. Stores then use `StaleCommand` for some unknown outcomes too.
+    pub(crate) is_committing: bool,
+    /// The stamp of a raw write's id; `None` if it has no id.
+    pub(crate) stamp: Option<u64>,
     /// This is not the first attempt.
     pub(crate) is_retry: bool,
     /// An earlier attempt may have been applied.
@@ -139,7 +141,8 @@ impl Budget {
             is_long_running: false,
             spent: Default::default(),
             is_sent_once: false,
-            has_sent: false,
+            is_committing: false,
+            stamp: None,
             is_retry: false,
             is_in_doubt: false,
             needs_leader: false,
@@ -181,6 +184,14 @@ impl Budget {
     /// Makes this a bulk call. False if it is one already: repeating a bulk step is not progress.
     pub(crate) fn begin_bulk(&mut self) -> bool {
         self.progress.is_none() && self.progress.replace(Arc::default()).is_none()
+    }
+
+    /// Restarts the timeout after real progress, and lets another bulk step follow.
+    pub(crate) fn begin_step(&mut self, now: Duration) {
+        if now < self.began + LONGEST_CALL {
+            (self.ends, self.progress) = (self.timeout_at(), None);
+            self.extend(now);
+        }
     }
 
     /// Restarts the timeout of a bulk call.
@@ -235,10 +246,21 @@ impl Budget {
     /// # Errors
     /// [`Error::TimedOut`] at once, if the delay would leave no time for that attempt.
     pub async fn wait(&mut self, cluster: &impl Cluster, reason: Reason, last: &str) -> Result<()> {
+        self.wait_at_most(cluster, reason, Duration::MAX, last).await
+    }
+
+    /// Like [`wait`](Self::wait), for an obstacle that is gone after `limit`.
+    pub(crate) async fn wait_at_most(
+        &mut self,
+        cluster: &impl Cluster,
+        reason: Reason,
+        limit: Duration,
+        last: &str,
+    ) -> Result<()> {
         self.is_retry = true;
         let (first, longest) = reason.delays();
         let whole = (first << self.spent[reason as usize].times.min(16)).min(longest) * 1_000;
-        let delay = Duration::from_micros(whole / 2 + cluster.random() % (whole / 2 + 1));
+        let delay = Duration::from_micros(whole / 2 + cluster.random() % (whole / 2 + 1)).min(limit);
         self.check_at(cluster.now() + delay + LAST_ATTEMPT.min(self.timeout / 20), last)?;
         let spent = &mut self.spent[reason as usize];
         *spent = Spent { times: spent.times + 1, time: spent.time + delay };
@@ -273,10 +295,11 @@ impl Budget {
         let waited = |budget: &Budget| budget.spent.iter().map(|spent| spent.time).sum::<Duration>();
         let needs_leader = parts.iter().any(|part| part.needs_leader);
         let is_in_doubt = parts.iter().any(|part| part.is_in_doubt);
-        let has_sent = parts.iter().any(|part| part.has_sent);
+        let stamps = parts.iter().filter(|_| !is_in_doubt).map(|part| part.stamp);
+        let stamp = stamps.fold(self.stamp, |all, part| Some(all?.max(part?)));
         let ends = parts.iter().map(|part| part.ends).fold(self.ends, Duration::max);
         if let Some(longest) = parts.into_iter().max_by_key(|part| (waited(part), part.hurried)) {
-            *self = Self { needs_leader, is_in_doubt, has_sent, ends, ..longest };
+            *self = Self { needs_leader, is_in_doubt, stamp, ends, ..longest };
         }
     }
 

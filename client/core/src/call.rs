@@ -49,6 +49,11 @@ pub trait Call: Clone + Send + Sync + 'static {
 
     /// Adds a keyspace's prefix to its keys and ranges.
     fn add_prefix(&mut self, _layout: Layout) {}
+
+    /// The id to send with a raw write. It has one only if [`session_time`](crate::Cluster::session_time) has a value.
+    fn write_id(&self) -> Option<proto::extpb::WriteId> {
+        None
+    }
 }
 
 /// The response to a [`Call`].

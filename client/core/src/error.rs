@@ -49,17 +49,14 @@ pub enum Error {
     /// idempotent.
     #[error("result undetermined, the request may or may not have been applied: {0}")]
     Undetermined(String),
-    /// A write conflict: another transaction has written a key since this one began.
-    #[error(
-        "write conflict: key \"{}\" was committed at {written}, after transaction {txn} started",
-        key.escape_ascii()
-    )]
+    /// A write conflict: another transaction has written a key since this one began, or has locked it to do so.
+    #[error("write conflict: key \"{}\" {}", key.escape_ascii(), describe_conflict(*txn, *written))]
     Conflict {
         /// The start timestamp of this transaction.
         txn: u64,
         /// The key that both transactions wrote.
         key: Bytes,
-        /// The commit timestamp of the other transaction.
+        /// The commit timestamp of the other transaction; 0 if it has not committed yet.
         written: u64,
     },
     /// Pessimistic transactions wait for each other's locks, and this one must roll back to break the cycle.
@@ -82,6 +79,13 @@ pub enum Error {
         /// The store's message.
         reason: String,
     },
+}
+
+fn describe_conflict(txn: u64, written: u64) -> String {
+    match written {
+        0 => format!("is locked by a transaction that is concurrent with transaction {txn}"),
+        _ => format!("was committed at {written}, after transaction {txn} started"),
+    }
 }
 
 impl Error {

@@ -46,11 +46,13 @@ mod lookup;
 pub mod maintenance;
 mod prefix;
 mod raw;
+mod raw_write;
 pub mod regions;
 mod replica;
 mod response;
 mod scan;
 mod sender;
+mod session;
 pub mod txn;
 
 use std::pin::Pin;
@@ -102,6 +104,17 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Gets a timestamp from the scheduler, greater than every timestamp issued before the call.
     fn timestamp(&self) -> impl Future<Output = Result<u64, Unreachable>> + Send;
+
+    /// About the cluster time, if all stores support write sessions and [`send`](Self::send) transmits
+    /// [`Call::write_id`]. Each raw write calls this. With the default, a resent write may be applied twice.
+    fn session_time(&self) -> impl Future<Output = Result<Option<Duration>, Unreachable>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Waits for a connection to a store. A call whose deadline passes meanwhile has certainly not been applied.
+    fn wait_for_connection(&self, _store: u64) -> impl Future<Output = Result<(), Unreachable>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Sends a request to a store, once.
     fn send<C: Call>(&self, store: u64, call: C) -> impl Future<Output = Result<C::Answer, Unreachable>> + Send;
@@ -166,6 +179,6 @@ pub trait Cluster: Send + Sync + 'static {
         self.spawn(work);
     }
 
-    /// A random number, for jitter and for choosing replicas.
+    /// A random number, for jitter, for choosing replicas, and as the id of a write session.
     fn random(&self) -> u64;
 }

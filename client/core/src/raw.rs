@@ -12,9 +12,9 @@ use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
 use crate::regions::Region;
-use crate::scan::{Page, Range, Source, next_part, pairs};
+use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::{Item, Sender};
-use crate::{Call, Cluster, Pair};
+use crate::{Cluster, Pair};
 
 /// The result of [`RawClient::compare_and_swap`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +29,9 @@ pub struct Swapped {
 ///
 /// Raw and transactional data are separate, even under the same key. A call on several keys is not atomic.
 ///
-/// A write whose response is lost is sent again, so it may be applied twice, and the second time overwrite a concurrent
-/// write. Only [`compare_and_swap`](Self::compare_and_swap) is applied at most once.
+/// A write whose response is lost is sent again. It takes effect at most once, and never after the call has returned,
+/// unless the error is [`Error::Undetermined`]. That needs cluster format 7: earlier stores may apply a resent write
+/// twice, or late.
 pub struct RawClient<C> {
     sender: Sender<C>,
 }
@@ -62,20 +63,6 @@ impl<C: Cluster> RawClient<C> {
         &self.sender
     }
 
-    async fn write<R: Call>(&self, key: &Bytes, request: &R) -> Result<R::Answer> {
-        let mut budget = self.sender.budget();
-        self.sender.ask_key(key, request, &mut budget).await.map_err(|error| budget.write_error(error))
-    }
-
-    pub(crate) async fn write_all<T: Item, R: Call>(
-        &self,
-        items: Vec<T>,
-        request: impl Fn(&[T]) -> R + Sync,
-    ) -> Result<Vec<(Vec<T>, R::Answer)>> {
-        let mut budget = self.sender.budget();
-        self.sender.ask_all(items, request, &mut budget).await.map_err(|error| budget.write_error(error))
-    }
-
     /// Reads the latest value of a key; `None` if it has none.
     ///
     /// # Errors
@@ -101,14 +88,14 @@ impl<C: Cluster> RawClient<C> {
     pub async fn put_with_ttl(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: u64) -> Result<()> {
         let key = key.into();
         let request = RawPutRequest { key: key.clone(), value: value.into(), ttl, ..Default::default() };
-        Error::refused(self.write(&key, &request).await?.error)
+        self.sender.write(&key, &request).await
     }
 
     /// Deletes a key. It succeeds also if the key does not exist.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         let request = RawDeleteRequest { key: key.clone(), ..Default::default() };
-        Error::refused(self.write(&key, &request).await?.error)
+        self.sender.write(&key, &request).await
     }
 
     /// Reads several keys, and returns the pairs that exist, in key order.
@@ -127,40 +114,26 @@ impl<C: Cluster> RawClient<C> {
 
     /// Writes several pairs; the last value of a repeated key wins. After an error, some may have been written.
     pub async fn batch_put(&self, pairs: impl IntoIterator<Item = (impl Into<Bytes>, impl Into<Bytes>)>) -> Result<()> {
-        let request = |pairs: &[Pair]| {
-            let pair = |(key, value): &Pair| KvPair { key: key.clone(), value: value.clone(), ..Default::default() };
-            RawBatchPutRequest { pairs: pairs.iter().map(pair).collect(), ..Default::default() }
+        let request = |pairs: Vec<Pair>| {
+            let pair = |(key, value)| KvPair { key, value, ..Default::default() };
+            RawBatchPutRequest { pairs: pairs.into_iter().map(pair).collect(), ..Default::default() }
         };
         // The last value of a key wins. Sent in separate requests, either could.
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        let answers = self.write_all(pairs.into_iter().collect(), request).await?;
-        answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
+        self.sender.write_all(pairs.into_iter().collect(), request).await
     }
 
     /// Deletes several keys. After an error, some may have been deleted.
     pub async fn batch_delete(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<()> {
-        let request = |keys: &[Bytes]| RawBatchDeleteRequest { keys: keys.to_vec(), ..Default::default() };
+        let request = |keys| RawBatchDeleteRequest { keys, ..Default::default() };
         let keys = keys.into_iter().map(Into::into).collect();
-        let answers = self.write_all(keys, request).await?;
-        answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
+        self.sender.write_all(keys, request).await
     }
 
     /// Deletes all keys of a range, region by region, with a new timeout for each. After an error, some may have been
     /// deleted.
     pub async fn delete_range(&self, range: impl RangeBounds<Bytes>) -> Result<()> {
-        let (mut rest, mut budget) = (Range::of(&range), self.sender.budget());
-        while let Some(range) = rest.clone() {
-            let next = next_part(&self.sender, self.sender.raw_layout(), &range, false, &mut budget).await;
-            let (region, part) = next.map_err(|error| budget.write_error(error))?;
-            let (start_key, end_key, end) = (part.start, part.end, range.end);
-            let request = RawDeleteRangeRequest { start_key, end_key: end_key.clone(), ..Default::default() };
-            let answer = self.sender.attempt(&region, request, &mut budget).await;
-            let Some(answer) = answer.map_err(|error| budget.write_error(error))? else { continue };
-            Error::refused(answer.error)?;
-            budget = self.sender.budget();
-            rest = (!end_key.is_empty()).then_some(Range { start: end_key, end }).and_then(Range::checked);
-        }
-        Ok(())
+        self.sender.delete_range(Range::of(&range)).await
     }
 
     /// Atomically writes `value` if the key has the value `expected`, where `None` expects no value.
@@ -168,35 +141,22 @@ impl<C: Cluster> RawClient<C> {
     /// A mismatch is not an error: check [`Swapped::is_done`].
     ///
     /// # Errors
-    /// [`Error::Undetermined`] if the request got no response. It is not sent again, because another client may have
-    /// restored the expected value, and the swap would be applied twice. Also [`Error::TimedOut`] and
-    /// [`Error::Refused`].
+    /// Those of [`put`](Self::put). Before cluster format 7, a request without a response is not sent again, and is
+    /// [`Error::Undetermined`] at once.
     pub async fn compare_and_swap(
         &self,
         key: impl Into<Bytes>,
         expected: Option<Bytes>,
         value: impl Into<Bytes>,
     ) -> Result<Swapped> {
-        let (key, mut budget) = (key.into(), self.sender.budget());
-        budget.is_sent_once = true;
         let request = RawCasRequest {
-            key: key.clone(),
+            key: key.into(),
             value: value.into(),
             previous_not_exist: expected.is_none(),
             previous_value: expected.unwrap_or_default(),
             ..Default::default()
         };
-        let answer = loop {
-            let region = self.sender.region_of(&self.sender.raw_layout().place(&key), &mut budget).await?;
-            let answer = self.sender.attempt(&region, request.clone(), &mut budget).await;
-            if budget.is_in_doubt {
-                return Err(Error::Undetermined("a store did not respond".to_owned()));
-            }
-            if let Some(answer) = answer? {
-                break answer;
-            }
-        };
-        Error::refused(answer.error)?;
+        let answer = self.sender.swap(&request).await?;
         Ok(Swapped { is_done: answer.succeed, previous: (!answer.previous_not_exist).then_some(answer.previous_value) })
     }
 

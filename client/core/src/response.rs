@@ -4,6 +4,7 @@
 //! only queue behind the same slow link or disk.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -50,7 +51,6 @@ fn begin(store: u64, now: Duration, budget: &mut Budget) -> Result<Duration> {
     if budget.left(now).is_zero() {
         return Err(budget.cut_off(&format!("no time was left for a request to store {store}")));
     }
-    budget.has_sent = true;
     // The scheduler's view may be out of date, so each abandoned attempt gives the next one more time.
     let interval = LEADER_CHECK * (1 << budget.abandoned.min(10));
     Ok(interval.min(budget.left(now)))
@@ -60,20 +60,26 @@ impl<C: Cluster> Sender<C> {
     /// Waits for the result of `request`, which goes to `store` as the presumed leader of `region`.
     ///
     /// # Errors
-    /// [`Error::TimedOut`](crate::Error::TimedOut) at the deadline. If the request has begun, `budget` is in doubt.
+    /// [`Error::TimedOut`](crate::Error::TimedOut) at the deadline. If the request was sent, `budget` is in doubt.
     pub(crate) async fn response<T>(
         &self,
         region: &Region,
         store: u64,
-        mut request: Pin<&mut impl Future<Output = Result<T, Unreachable>>>,
+        request: Pin<&mut impl Future<Output = Result<T, Unreachable>>>,
         budget: &mut Budget,
     ) -> Result<Result<T, Unreachable>> {
         // This function is compiled for each type of request, so it leaves all that it can to the others.
         let (cluster, began) = (&**self.cluster(), self.cluster().now());
+        let is_sent = AtomicBool::new(false);
+        let mut request = pin!(async {
+            cluster.wait_for_connection(store).await?;
+            is_sent.store(true, Ordering::Relaxed);
+            request.await
+        });
         if let Some(result) = before(cluster, begin(store, began, budget)?, request.as_mut()).await {
             return Ok(result);
         }
-        let result = match select(request, Box::pin(self.give_up(region, store, began, budget))).await {
+        let result = match select(request, Box::pin(self.give_up(region, store, began, &is_sent, budget))).await {
             Either::Left((result, _)) => result,
             Either::Right((reason, _)) => return Ok(Err(reason?)),
         };
@@ -85,18 +91,27 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// Completes when a slow attempt must be abandoned for another leader, and fails at the deadline.
-    async fn give_up(&self, region: &Region, store: u64, began: Duration, budget: &mut Budget) -> Result<Unreachable> {
+    async fn give_up(
+        &self,
+        region: &Region,
+        store: u64,
+        began: Duration,
+        is_sent: &AtomicBool,
+        budget: &mut Budget,
+    ) -> Result<Unreachable> {
         let cluster = &**self.cluster();
         let may_resend = !budget.is_sent_once;
         let mut replaced = pin!(async move {
             if may_resend { self.other_leader(region, store, began).await } else { std::future::pending().await }
         });
         loop {
-            match budget.limit(cluster, replaced.as_mut()).await {
+            let leader = budget.limit(cluster, replaced.as_mut()).await;
+            let is_sent = is_sent.load(Ordering::Relaxed);
+            match leader {
                 Some(leader) => {
                     budget.abandoned += 1;
                     let reason = format!("no response, and store {leader} leads the region now");
-                    return Ok(Unreachable { reason, is_unsent: false, is_final: false });
+                    return Ok(Unreachable { reason, is_unsent: !is_sent, is_final: false });
                 }
                 None if self.is_working(store, began, budget) && budget.extend(cluster.now()) => {}
                 None => {
@@ -104,8 +119,9 @@ impl<C: Cluster> Sender<C> {
                     if budget.is_most_of_it(waited) {
                         self.regions().store_failed(region, store, cluster.now());
                     }
-                    budget.is_in_doubt = true;
-                    return Err(budget.cut_off(&format!("store {store}: no response in {:.1} s", waited.as_secs_f64())));
+                    budget.is_in_doubt |= is_sent;
+                    let (missing, seconds) = (if is_sent { "response" } else { "connection" }, waited.as_secs_f64());
+                    return Err(budget.cut_off(&format!("store {store}: no {missing} in {seconds:.1} s")));
                 }
             }
         }

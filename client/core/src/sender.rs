@@ -26,6 +26,7 @@ use crate::call::{Answer, Call};
 use crate::error::{Error, Result, Unreachable};
 use crate::layout::Layout;
 use crate::regions::{Advice, Region, RegionCache};
+use crate::session::Sessions;
 use crate::{Cluster, Replica};
 
 /// The bytes of keys and values of one request, and how many.
@@ -44,6 +45,11 @@ pub(crate) trait Item: Clone + Send + Sync {
 
     /// Its bytes in a request, about.
     fn size(&self) -> usize;
+
+    /// Whether it may come after `previous` in one request.
+    fn may_follow(&self, _previous: &Self) -> bool {
+        true
+    }
 }
 
 /// Whether the items would fill several requests even in one region. The timeout of such a call applies to each.
@@ -66,6 +72,7 @@ impl Item for Bytes {
 pub struct Sender<C> {
     cluster: Arc<C>,
     regions: Arc<RegionCache>,
+    pub(crate) sessions: Arc<Sessions>,
     /// The time for one call.
     patience: Duration,
     grace: Duration,
@@ -76,7 +83,7 @@ pub struct Sender<C> {
 
 impl<C> Clone for Sender<C> {
     fn clone(&self) -> Self {
-        Self { cluster: self.cluster.clone(), regions: self.regions.clone(), ..*self }
+        Self { cluster: self.cluster.clone(), regions: self.regions.clone(), sessions: self.sessions.clone(), ..*self }
     }
 }
 
@@ -86,6 +93,7 @@ impl<C: Cluster> Sender<C> {
         Self {
             cluster,
             regions: Arc::default(),
+            sessions: Arc::default(),
             patience,
             grace: Duration::ZERO,
             replica: Replica::Leader,
@@ -332,12 +340,27 @@ impl<C: Cluster> Sender<C> {
                          the upgrade"
                     )));
                 }
+                budget.is_in_doubt |= budget.is_committing && error.stale_command.is_some();
                 if error.store_not_match.is_some() {
                     self.cluster.is_elsewhere(peer.store_id);
                 }
                 let last = format!("store {}: {}", peer.store_id, error.message);
                 let moment = (self.cluster.now(), self.cluster.random());
-                match self.regions.refused(region, peer.store_id, error, moment) {
+                let advice = match proto::session::horizon_in(&error) {
+                    // The region no longer knows whether it has applied the earlier attempt.
+                    Some(_) if budget.is_in_doubt => return Err(Error::Undetermined(last)),
+                    Some(horizon) => {
+                        budget.stamp = Some(horizon.saturating_add(1));
+                        Advice::AtOnce
+                    }
+                    // For this store, the upgrade has not ended yet.
+                    None if proto::session::is_disabled(&error) && !budget.is_in_doubt => {
+                        budget.stamp = None;
+                        Advice::AtOnce
+                    }
+                    None => self.regions.refused(region, peer.store_id, error, moment),
+                };
+                match advice {
                     Advice::AtOnce if budget.may_hurry() => return Ok(None),
                     Advice::AtOnce => (Reason::Moved, last),
                     Advice::Wait(reason) => (reason, last),
@@ -382,10 +405,20 @@ impl<C: Cluster> Sender<C> {
     ///
     /// # Errors
     /// [`Error::TimedOut`], or what no other try would change. Other parts may have been carried out.
-    pub(crate) async fn ask_all<T: Item, R: Call>(
+    pub(crate) fn ask_all<T: Item, R: Call>(
+        &self,
+        items: Vec<T>,
+        call: impl Fn(&[T]) -> R + Sync,
+        budget: &mut Budget,
+    ) -> impl Future<Output = Result<Vec<(Vec<T>, R::Answer)>>> {
+        self.ask_all_with(items, move |part: &[T], _: &Budget| call(part), budget)
+    }
+
+    /// Like [`ask_all`](Self::ask_all), for requests that depend on the state of the call.
+    pub(crate) async fn ask_all_with<T: Item, R: Call>(
         &self,
         mut items: Vec<T>,
-        call: impl Fn(&[T]) -> R + Sync,
+        call: impl Fn(&[T], &Budget) -> R + Sync,
         budget: &mut Budget,
     ) -> Result<Vec<(Vec<T>, R::Answer)>> {
         let mut answers = Vec::new();
@@ -396,7 +429,7 @@ impl<C: Cluster> Sender<C> {
             let tries = parts.into_iter().map(|(region, part)| {
                 let (mut budget, call) = (budget.clone(), &call);
                 async move {
-                    let answer = self.attempt(&region, call(&part), &mut budget).await;
+                    let answer = self.attempt(&region, call(&part, &budget), &mut budget).await;
                     if is_bulk && matches!(answer, Ok(Some(_))) {
                         budget.on_progress(&*self.cluster);
                     }
@@ -429,7 +462,10 @@ impl<C: Cluster> Sender<C> {
             bytes += item.size();
             match parts.last_mut() {
                 Some((region, part))
-                    if region.contains(&place) && bytes <= REQUEST_BYTES && part.len() < REQUEST_ITEMS =>
+                    if region.contains(&place)
+                        && bytes <= REQUEST_BYTES
+                        && part.len() < REQUEST_ITEMS
+                        && part.last().is_some_and(|last| item.may_follow(last)) =>
                 {
                     part.push(item);
                 }

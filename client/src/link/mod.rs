@@ -84,7 +84,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-fn address_of(uri: &Uri) -> &str {
+pub(crate) fn address_of(uri: &Uri) -> &str {
     uri.authority().map_or("", |authority| authority.as_str())
 }
 

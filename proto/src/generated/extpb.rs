@@ -66,6 +66,137 @@ pub mod batch_response_ext {
         BroadcastTxnStatus(super::super::kvrpcpb::BroadcastTxnStatusResponse),
     }
 }
+/// Identifies the items of a raw write, so that a region applies each at most once. Needs cluster format 7.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteId {
+    /// A random number that the client has chosen.
+    #[prost(fixed64, tag = "1")]
+    pub session: u64,
+    /// A slot of the session, below 32. It carries one call at a time.
+    #[prost(uint32, tag = "2")]
+    pub slot: u32,
+    /// The number of the call in its slot, from 1.
+    #[prost(uint64, tag = "3")]
+    pub call: u64,
+    /// About the cluster time in milliseconds. It must not change while an attempt's outcome is unknown.
+    #[prost(uint64, tag = "4")]
+    pub stamp: u64,
+    /// The number of the request's first item within the call. The others follow.
+    #[prost(uint64, tag = "5")]
+    pub first_item: u64,
+    /// The further numbers that each item takes. A range has spare ones for the parts into which a retry may divide it.
+    #[prost(uint64, tag = "6")]
+    pub spare_items: u64,
+}
+/// Only `BatchCommands` and `RawCompareAndSwap` honour it.
+///
+/// Extends kvrpcpb.RawPutRequest, kvrpcpb.RawBatchPutRequest, kvrpcpb.RawDeleteRequest, kvrpcpb.RawBatchDeleteRequest.
+/// Extends kvrpcpb.RawDeleteRangeRequest, kvrpcpb.RawCASRequest.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RawWriteExt {
+    #[prost(message, optional, tag = "1000")]
+    pub id: ::core::option::Option<WriteId>,
+}
+/// The added fields of a batched command.
+///
+/// Extends tikvpb.BatchCommandsRequest.Request.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommandFields {
+    #[prost(oneof = "command_fields::Cmd", tags = "15, 16, 17, 18, 20")]
+    pub cmd: ::core::option::Option<command_fields::Cmd>,
+}
+/// Nested message and enum types in `CommandFields`.
+pub mod command_fields {
+    #[non_exhaustive]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Cmd {
+        #[prost(message, tag = "15")]
+        RawPut(super::RawWriteExt),
+        #[prost(message, tag = "16")]
+        RawBatchPut(super::RawWriteExt),
+        #[prost(message, tag = "17")]
+        RawDelete(super::RawWriteExt),
+        #[prost(message, tag = "18")]
+        RawBatchDelete(super::RawWriteExt),
+        #[prost(message, tag = "20")]
+        RawDeleteRange(super::RawWriteExt),
+    }
+}
+/// The writes that share a log entry, in order. Empty if none has an id.
+///
+/// Extends raft_cmdpb.RaftCmdRequest.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EntryWrites {
+    #[prost(message, repeated, tag = "1000")]
+    pub writes: ::prost::alloc::vec::Vec<EntryWrite>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryWrite {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<WriteId>,
+    /// How many of the entry's requests belong to it.
+    #[prost(uint32, tag = "2")]
+    pub requests: u32,
+}
+/// What a region knows of one session.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Session {
+    /// The highest stamp of its writes.
+    #[prost(uint64, tag = "1")]
+    pub stamp: u64,
+    /// The latest call of each slot, or 0.
+    #[prost(uint64, repeated, tag = "2")]
+    pub calls: ::prost::alloc::vec::Vec<u64>,
+    /// The applied items of those calls, sorted and disjoint. A call that is not listed has applied exactly item 0.
+    #[prost(message, repeated, tag = "3")]
+    pub items: ::prost::alloc::vec::Vec<AppliedItems>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppliedItems {
+    #[prost(uint32, tag = "1")]
+    pub slot: u32,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+}
+/// What a region knows of its sessions as a whole.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SessionSummary {
+    /// The highest stamp of an evicted session.
+    #[prost(uint64, tag = "1")]
+    pub horizon: u64,
+    /// The size of all sessions now, and after the last eviction.
+    #[prost(uint64, tag = "2")]
+    pub weight: u64,
+    #[prost(uint64, tag = "3")]
+    pub kept_weight: u64,
+}
+/// Extends raft_serverpb.RaftSnapshotData.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionTable {
+    #[prost(message, optional, tag = "1000")]
+    pub summary: ::core::option::Option<SessionSummary>,
+    #[prost(message, repeated, tag = "1001")]
+    pub rows: ::prost::alloc::vec::Vec<SessionRow>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionRow {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<Session>,
+}
 /// The content of `RaftMessage.extra_ctx`: information about the sending store.
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -213,4 +344,7 @@ impl crate::OneOf for BatchRequestExt {
 }
 impl crate::OneOf for BatchResponseExt {
     const MEMBERS: &[u32] = &[37, 38, 40];
+}
+impl crate::OneOf for CommandFields {
+    const MEMBERS: &[u32] = &[15, 16, 17, 18, 20];
 }

@@ -58,6 +58,7 @@ impl<E: Engine> ApplyWorker<E> {
                     Err(refused) => return Ok(Err(refused)),
                 };
                 self.split(region, entry, regions.iter().cloned().map(Arc::new).collect())?;
+                hooks::after_apply_split(self, region)?;
                 response.splits = Some(BatchSplitResponse { regions });
             }
             (cmd_type, _, _) => {

@@ -49,14 +49,15 @@ impl<E: Engine> ApplyWorker<E> {
             }
             Body::Write(write) => {
                 let batch_start = hooks::before_apply_write(self, region, &write)?;
-                let outcome = self.execute_write(region, write)?;
+                // For a write without an id, the hook only calls `execute_write`.
+                let outcome = hooks::around_apply_write(self, region, entry, write)?;
                 hooks::after_apply_write(self, region, entry, batch_start)?;
-                Ok(Ok(Outcome::Written(outcome)))
+                Ok(Ok(outcome))
             }
         }
     }
 
-    fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
+    pub(crate) fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
         if let Write::Changes(changes) = &write {
             changes.iter().for_each(|change| region.growth.change(change));
         }

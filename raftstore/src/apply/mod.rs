@@ -37,7 +37,7 @@ use crate::{
     ext::{
         disk::{Gauge, Probe},
         hooks,
-        state::ApplyExtensions,
+        state::{ApplyExtensions, WorkerExtensions},
     },
     keys,
     message::{ApplyReport, ApplyTask, ApplyWork, Proposal, Task, Waiting},
@@ -81,17 +81,22 @@ impl ApplyRegion {
     }
 }
 
+/// The result of one client's write, with the outcome if it was a compare-and-swap.
+pub(crate) type WriteResult = Result<Option<CasOutcome>, Refusal>;
+
 /// The result of an entry that was not rejected.
-enum Outcome {
+pub(crate) enum Outcome {
     /// A write or a no-op, with the outcome if it was a compare-and-swap.
     Written(Option<CasOutcome>),
+    /// An extension has decided each write of the entry separately.
+    Each(Vec<WriteResult>),
     /// An admin command was executed.
     Changed(Box<AdminResponse>),
 }
 
 /// A response that waits until the batch is written.
 enum Response {
-    Write(WriteCallback, Result<Option<CasOutcome>, Refusal>),
+    Write(WriteCallback, WriteResult),
     Admin(AdminCallback, Result<Box<AdminResponse>, Refusal>),
 }
 
@@ -115,6 +120,7 @@ pub struct ApplyWorker<E: Engine> {
     pub(crate) probes: Receiver<Probe>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) logger: Logger,
+    pub(crate) ext: WorkerExtensions,
     // lab:begin FIELDS ApplyWorker  hint="your own fields; their initial values go into FIELDS ApplyWorker::initial"
     // lab:end
 }
@@ -146,6 +152,7 @@ impl<E: Engine> ApplyWorker<E> {
             responses: Vec::new(),
             destroyed: Vec::new(),
             logger,
+            ext: WorkerExtensions::default(),
             // lab:begin FIELDS ApplyWorker::initial  hint="the initial values of your own fields"
             // lab:end
         }
@@ -204,6 +211,7 @@ impl<E: Engine> ApplyWorker<E> {
         self.flush()?;
         #[cfg(not(core_only))]
         hooks::after_apply_round(self, bytes);
+        hooks::before_report(self)?;
         self.report();
         Ok(count)
     }
@@ -344,6 +352,9 @@ impl<E: Engine> ApplyWorker<E> {
                 let responses = callbacks.into_iter().map(|callback| Response::Write(callback, Ok(swapped.clone())));
                 self.responses.extend(responses);
             }
+            (Waiting::Writes(callbacks), Ok(Outcome::Each(results))) => {
+                self.responses.extend(callbacks.into_iter().zip(results).map(|(to, it)| Response::Write(to, it)));
+            }
             (Waiting::Writes(callbacks), Err(refusal)) => {
                 let responses = callbacks.into_iter().map(|callback| Response::Write(callback, Err(refusal.clone())));
                 self.responses.extend(responses);
@@ -352,7 +363,7 @@ impl<E: Engine> ApplyWorker<E> {
                 self.responses.push(Response::Admin(callback, Ok(response)));
             }
             (Waiting::Admin(callback), Err(refusal)) => self.responses.push(Response::Admin(callback, Err(refusal))),
-            (Waiting::Writes(_), Ok(Outcome::Changed(_))) | (Waiting::Admin(_), Ok(Outcome::Written(_))) => {
+            (Waiting::Writes(_), Ok(Outcome::Changed(_))) | (Waiting::Admin(_), Ok(_)) => {
                 panic!(
                     "invariant S-CB-ONCE: the applied entry is not the kind of command proposed at its index and term"
                 )

@@ -34,7 +34,7 @@ pub(crate) enum Mail<M> {
     Message(M),
     /// A report of the apply worker to a peer.
     Applied(ApplyReport),
-    /// A write with a condition, for a peer.
+    /// A write with a condition or an id, for a peer.
     ConditionalWrite(Box<QueuedWrite>),
     /// The scheduler's response to the store.
     Lookup(Lookup),

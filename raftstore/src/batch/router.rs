@@ -297,11 +297,15 @@ impl<E: Engine> Router<E> {
     /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
     /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
     pub fn write(&self, command: WriteCommand) {
+        self.write_with_id(command, None);
+    }
+
+    pub(crate) fn write_with_id(&self, command: WriteCommand, id: Option<proto::extpb::WriteId>) {
         if let Err(refusal) = hooks::check_write(self, &command) {
             self.shared.metrics.commands_refused.inc();
             return (command.callback)(Err(refusal));
         }
-        self.send_mail(command.header.region_id, hooks::mail_of(command));
+        self.send_mail(command.header.region_id, hooks::mail_of(command, id));
     }
 
     /// Reads from a region. Its callback gets the result or the error, possibly at once and on the calling thread.

@@ -26,6 +26,7 @@
 //! | [`recovery`] | Handles corrupted replicas, lost logs and lost majorities |
 //! | `replica_read` | Serves reads on followers |
 //! | `safe_points` | Persists the GC safe points |
+//! | `sessions` | Applies a raw write at most once, although its client resends it |
 //! | `watchdog` | Ends the requests that a deposed or stalled leader holds |
 //! | `write_stages` | Measures where a write spends its time |
 
@@ -54,6 +55,7 @@ mod read_load;
 pub mod recovery;
 mod replica_read;
 mod safe_points;
+pub(crate) mod sessions;
 pub(crate) mod state;
 #[cfg(not(core_only))]
 pub(crate) mod watchdog;

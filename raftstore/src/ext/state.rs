@@ -26,6 +26,7 @@ use super::{
     partition::{contact::Prober, redirects::Redirects},
     read_load::ReadLoad,
     recovery::lost_majority::Losses,
+    sessions::table::Table,
 };
 use crate::{config::Config, event::Interest};
 
@@ -70,12 +71,21 @@ pub(crate) struct ApplyExtensions {
     pub(super) interest: Interest,
     /// The index of the entry that has frozen the region for a merge.
     pub(super) prepared_at: Option<u64>,
+    pub(super) sessions: Option<Box<Table>>,
 }
 
 impl ApplyExtensions {
     pub(crate) fn load(record: &RegionLocalState) -> Self {
-        Self { interest: Interest::Nothing, prepared_at: record.merge_state.as_ref().map(|merge| merge.commit) }
+        let prepared_at = record.merge_state.as_ref().map(|merge| merge.commit);
+        Self { interest: Interest::Nothing, prepared_at, sessions: None }
     }
+}
+
+/// The extensions' part of the apply worker.
+#[derive(Default)]
+pub(crate) struct WorkerExtensions {
+    /// At least the weight of the sessions that its regions cache.
+    pub(super) cached_sessions: u64,
 }
 
 /// The extensions' part of a [`Growth`](crate::split::Growth), which summarises applied writes.

@@ -177,6 +177,8 @@ pub(crate) struct QueuedWrite {
     pub bytes: usize,
     /// What an extension checks before it proposes the write. A client's write has none.
     pub condition: Option<Condition>,
+    /// The id by which an extension recognises a repeated write.
+    pub id: Option<proto::extpb::WriteId>,
 }
 
 /// What comes into the mailbox of the store itself.

@@ -24,7 +24,7 @@ const SECTIONS: [Section; 8] = [
     ("docs/operate/", 24_700),
     ("docs/reference/", 22_800),
     ("docs/internals/", 17_600),
-    ("docs/contribute/", 8_600),
+    ("docs/contribute/", 8_700),
     ("docs/lab/design/", 38_600),
     ("docs/lab/", 40_500),
 ];

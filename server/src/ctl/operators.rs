@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use proto::metapb::{Leadership, StoreLabel};
+use proto::metapb::{Leadership, PeerRole, StoreLabel};
 use proto::operatorpb::{AddOperatorRequest, OperatorInfo, OperatorKind};
 use proto::pdpb::OperatorStatus;
 
@@ -60,11 +60,13 @@ impl Ctl {
         let what = self.scheduler.add_operator(request).await?;
         let end = Instant::now() + PATIENCE;
         while Instant::now() < end {
-            let (running, status) = self.scheduler.get_operator(region_id).await?;
-            let status = match running == what {
-                true => status,
+            let status = match self.scheduler.get_operator(region_id).await {
+                Ok((running, status)) if running == what => status,
+                // A new scheduler leader does not know the operators that have ended.
+                _ if self.is_fulfilled(region_id, order).await? => OperatorStatus::Success,
                 // The scheduler may start another operator on the region as soon as this one has ended.
-                false => outcome(&self.scheduler.list_operators().await?, region_id, &what),
+                Ok(_) => outcome(&self.scheduler.list_operators().await?, region_id, &what),
+                Err(error) => return Err(error.into()),
             };
             match status {
                 OperatorStatus::Success => return Ok(standing(region_id, what, status)),
@@ -73,6 +75,19 @@ impl Ctl {
             }
         }
         Err(Error::NotDone { region_id, what, how: "still running after one minute" })
+    }
+
+    async fn is_fulfilled(&self, region_id: u64, order: Order) -> Result<bool> {
+        let known = self.scheduler.get_region_by_id(region_id).await?.unwrap_or_default();
+        let Some(region) = known.region else { return Ok(false) };
+        let role_on = |store| region.peers.iter().find(|peer| peer.store_id == store).map(|peer| peer.role());
+        Ok(match order {
+            Order::TransferLeader { store } => known.leader.is_some_and(|leader| leader.store_id == store),
+            Order::AddPeer { store, learner: true } => role_on(store) == Some(PeerRole::Learner),
+            Order::AddPeer { store, learner: false } => role_on(store) == Some(PeerRole::Voter),
+            Order::RemovePeer { store } => role_on(store).is_none(),
+            Order::MovePeer { from, to } => role_on(from).is_none() && role_on(to) == Some(PeerRole::Voter),
+        })
     }
 
     /// What was ordered last for a region, and how it stands.

@@ -19,6 +19,7 @@ use slog::{Logger, debug, warn};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use super::known_schedulers;
 use crate::data_dir::replace_file;
 use crate::transport::{Addresses, Lookup};
 use crate::{Error, Result};
@@ -30,6 +31,7 @@ const FORMAT: &str = "tinykv-stores 1";
 const REFRESH: Duration = Duration::from_secs(10);
 /// The least time between two questions, whatever the reasons.
 const PAUSE: Duration = Duration::from_millis(100);
+const SCHEDULER_CHECK: Duration = Duration::from_millis(500);
 
 type Known = BTreeMap<u64, Place>;
 
@@ -179,7 +181,27 @@ impl StoreAddresses {
 
     /// Keeps the addresses up to date from now on.
     pub(super) fn keep(&self) -> Upkeep {
-        Upkeep(tokio::spawn(self.clone().upkeep()))
+        let addresses = self.clone();
+        Upkeep(tokio::spawn(async move {
+            tokio::join!(addresses.clone().upkeep(), addresses.save_schedulers());
+        }))
+    }
+
+    /// Saves the schedulers' addresses whenever they have changed.
+    async fn save_schedulers(&self) {
+        let mut saved = Vec::new();
+        loop {
+            let (shared, current) = (self.shared.clone(), self.shared.scheduler.addresses());
+            if current != saved {
+                let write = move || known_schedulers::write(&shared.folder, &current).map(|()| current);
+                match tokio::task::spawn_blocking(write).await {
+                    Ok(Ok(written)) => saved = written,
+                    Ok(Err(error)) => debug!(self.shared.log, "cannot save the scheduler addresses"; "error" => %error),
+                    Err(_) => return,
+                }
+            }
+            tokio::time::sleep(SCHEDULER_CHECK).await;
+        }
     }
 
     async fn upkeep(self) {

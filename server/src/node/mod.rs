@@ -23,6 +23,7 @@ mod health;
 mod inbox;
 #[cfg(feature = "rocksdb")]
 mod kept_engines;
+mod known_schedulers;
 mod load;
 mod member_status;
 #[cfg(feature = "rocksdb")]

@@ -54,6 +54,8 @@ use crate::{Error, Result, stop};
 
 /// One try to reach the scheduler at the start, before it is said again that it is waited for.
 const SCHEDULER_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a start waits for schedulers that are not configured. The search then continues in the background.
+const REMEMBERED_WAIT: Duration = Duration::from_millis(500);
 /// How long a store that stops waits for others to lead its regions. With a majority there it takes some milliseconds.
 const HAND_OVER: Duration = Duration::from_secs(2);
 
@@ -256,10 +258,18 @@ pub(super) async fn find_scheduler(
         let scheduler = wait_for_scheduler(endpoints.without_empty_minority(), log).await;
         return Ok((scheduler.map_err(scheduler_error)?, false));
     };
-    let endpoints = endpoints.with_cluster_id(owner.cluster_id);
+    let configured = endpoints.with_cluster_id(owner.cluster_id);
+    let endpoints = configured.clone().with_remembered(&super::known_schedulers::read(dir.path()));
     let connected = match addresses::has_joined(dir.path(), log) {
-        true => SchedulerClient::connect(endpoints.clone(), log.clone()).await,
-        false => wait_for_scheduler(endpoints.clone(), log).await,
+        // The configured addresses come first, so that remembered ones do not hide a wrong configuration.
+        true => match SchedulerClient::connect(configured, log.clone()).await {
+            Err(error @ client::Error::Unreachable { .. }) => {
+                let found = SchedulerClient::connect(endpoints.clone(), log.clone());
+                tokio::time::timeout(REMEMBERED_WAIT, found).await.unwrap_or(Err(error))
+            }
+            connected => connected,
+        },
+        false => wait_for_scheduler(configured, log).await,
     };
     match connected {
         Ok(scheduler) => Ok((scheduler, false)),

@@ -1,36 +1,39 @@
 //! `BatchCommands`: many commands on one stream, each answered as soon as it is done.
 //!
-//! The answer stream itself drives the commands: when the connection asks for more output, it first takes what the client has
-//! sent, then advances the commands that can advance, and packs all answers that are ready into one message. So there is no
-//! task, channel or lock per command, and under load answers batch up by themselves. A command that waits (for the
-//! log, for a blocking scan) delays no other.
+//! One task for each stream reads the requests, runs their commands, and packs all responses that are ready into one
+//! message. So there is no task, channel or lock per command, and responses form batches under load.
 //!
-//! At most `limit` commands of a stream run at a time. The others of the same message wait for their turn; meanwhile the stream is not
-//! read, and HTTP/2 flow control holds the client back. What the commands and their answers take is counted (see [`super::requests`] and
-//! [`super::answers`]).
+//! Invariants:
+//!
+//! - A command that has started runs to its end whether or not the client reads, because it may hold latches.
+//! - At most `limit` commands run or wait to be packed. Beyond that the stream is not read, and HTTP/2 flow control
+//!   holds the client back. [`super::requests`] and [`super::answers`] count their memory.
+//! - A rejected message ends the stream only after the responses to all earlier ones.
 
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use coprocessor::Dag;
 use futures_util::stream::{FuturesUnordered, Stream};
-use proto::extpb::{BatchRequestExt, batch_request_ext::Cmd as AddedRequest};
+use proto::extpb::{BatchRequestExt, WriteId, batch_request_ext::Cmd as AddedRequest};
 use proto::extpb::{BatchResponseExt, batch_response_ext::Cmd as AddedResponse};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answer};
 use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest};
 use proto::{Added, kvrpcpb};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tonic::{Status, Streaming};
 
 use super::answers::{AnswerMemory, AnswerRoom, Unsent};
 use super::feedback::{self, Feedback};
 use super::raw::RawCommands;
-use super::requests::{RequestRoom, Taken};
+use super::requests::{RequestRoom, Taken, unexecuted};
 use super::txn::TxnCommands;
 use super::undetermined::ClientLibrary;
 use super::unsupported;
@@ -74,14 +77,34 @@ struct Done {
     room: Arc<AnswerRoom>,
 }
 
+/// A message of responses, and their memory.
+type Packed = Result<(Responses, Vec<Arc<AnswerRoom>>), Status>;
+
 /// The answers of one `BatchCommands` stream.
 pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
+    /// Until the first poll spawns it.
+    runner: Option<(Box<Runner<S, Q>>, mpsc::Sender<Packed>)>,
+    /// Dropping it cancels the commands.
+    task: JoinSet<()>,
+    packed: mpsc::Receiver<Packed>,
+    unsent: Unsent,
+    metrics: Arc<Metrics>,
+    feedback: Option<Arc<Feedback>>,
+    /// When the stream last carried health feedback, or was opened.
+    reported_at: Instant,
+}
+
+/// Runs the commands of a stream.
+struct Runner<S: AnyStorage, Q> {
     requests: Streaming<Q>,
-    /// The client has sent everything.
+    /// No further message is read.
     finished: bool,
+    rejection: Option<Status>,
     /// Commands of the last message that wait until others have ended.
     waiting: VecDeque<Waiting<S>>,
     running: FuturesUnordered<Running>,
+    done: VecDeque<Done>,
+    done_bytes: usize,
     limit: usize,
     raw: RawCommands<S>,
     txn: TxnCommands<S>,
@@ -90,11 +113,7 @@ pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
     library: ClientLibrary,
     /// What the stream takes.
     room: Option<Arc<RequestRoom>>,
-    unsent: Unsent,
     metrics: Arc<Metrics>,
-    feedback: Option<Arc<Feedback>>,
-    /// When the stream last carried health feedback, or was opened.
-    reported_at: Instant,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -113,24 +132,27 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
     ) -> Self {
         metrics.batch_streams.inc();
         let stop = Box::pin(async move { stop.stopped().await });
-        Self {
+        let runner = Runner {
             client: request.remote_addr(),
             library: ClientLibrary::of(&request),
             room: request.extensions().get().cloned(),
             requests: request.into_inner(),
             finished: false,
+            rejection: None,
             waiting: VecDeque::new(),
             running: FuturesUnordered::new(),
+            done: VecDeque::new(),
+            done_bytes: 0,
             limit,
             raw,
             txn,
             answers,
-            unsent: Unsent::default(),
-            metrics,
-            feedback: None,
-            reported_at: Instant::now(),
+            metrics: metrics.clone(),
             stop,
-        }
+        };
+        let (sender, packed) = mpsc::channel(1);
+        let (runner, task) = (Some((Box::new(runner), sender)), JoinSet::new());
+        Self { runner, task, packed, unsent: Unsent::default(), metrics, feedback: None, reported_at: Instant::now() }
     }
 
     /// The same, with health feedback in its responses.
@@ -159,6 +181,62 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
     pub fn unsent(&self) -> &Unsent {
         &self.unsent
     }
+}
+
+impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
+    async fn run(mut self: Box<Self>, packed: mpsc::Sender<Packed>) {
+        loop {
+            let mut free = pin!(packed.reserve());
+            let next = poll_fn(|cx| {
+                self.advance(cx);
+                let has_output = !self.done.is_empty() || (self.finished && self.running.is_empty());
+                if has_output { free.as_mut().poll(cx) } else { Poll::Pending }
+            });
+            let Ok(permit) = next.await else { return };
+            if self.done.is_empty() {
+                if let Some(status) = self.rejection.take() {
+                    permit.send(Err(unexecuted(status)));
+                }
+                return;
+            }
+            permit.send(Ok(self.pack()));
+        }
+    }
+
+    /// Advances the running commands. Starts others unless a message of responses already waits for the client, so that
+    /// large reads are delayed instead of exhausting the response quota.
+    fn advance(&mut self, cx: &mut Context<'_>) {
+        self.finished = self.finished || self.stop.as_mut().poll(cx).is_ready();
+        loop {
+            while let Poll::Ready(Some(done)) = Pin::new(&mut self.running).poll_next(cx) {
+                self.done_bytes += done.room.bytes();
+                self.done.push_back(done);
+            }
+            if self.running.len() + self.done.len() >= self.limit || self.done_bytes >= MESSAGE_BYTES {
+                return;
+            }
+            match self.next_command(cx) {
+                Ok(Some(command)) => self.start(command),
+                Ok(None) => return,
+                Err(status) => (self.finished, self.rejection) = (true, Some(status)),
+            }
+        }
+    }
+
+    fn pack(&mut self) -> (Responses, Vec<Arc<AnswerRoom>>) {
+        let (mut message, mut rooms, mut bytes) = (Responses::default(), Vec::new(), 0);
+        while rooms.len() < MESSAGE_ANSWERS
+            && bytes < MESSAGE_BYTES
+            && let Some(Done { id, answer, room }) = self.done.pop_front()
+        {
+            message.request_ids.push(id);
+            message.responses.push(answer);
+            bytes += room.bytes();
+            rooms.push(room);
+        }
+        self.done_bytes = self.done.iter().map(|done| done.room.bytes()).sum();
+        (message, rooms)
+    }
 
     /// Takes what one message of so many parts asks for.
     fn accept(&mut self, batch: Requests, parts: usize) -> Result<(), Status> {
@@ -181,9 +259,10 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
 
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
         let (room, library) = (self.answers.room(self.client), self.library);
+        let (write_id, command) = (command.extra.write_id(), command.base);
         self.running.push(Box::pin(async move {
             let cmd = match command.base.cmd {
-                Some(command) => library.batched(run(&message, command, &room).await),
+                Some(command) => library.batched(run(&message, command, write_id, &room).await),
                 None => None,
             };
             let extra = match command.extra {
@@ -200,16 +279,9 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         }));
     }
 
-    /// Starts commands up to the limit, and reads the stream when none waits any more.
-    fn poll_requests(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
-        while self.running.len() < self.limit {
-            if let Some(waiting) = self.waiting.pop_front() {
-                self.start(waiting);
-                continue;
-            }
-            if self.finished {
-                break;
-            }
+    /// The next command to start. The stream is read when none waits any more.
+    fn next_command(&mut self, cx: &mut Context<'_>) -> Result<Option<Waiting<S>>, Status> {
+        while self.waiting.is_empty() && !self.finished {
             let (item, parts) = proto::codec::bounded(MOST_PARTS, || Pin::new(&mut self.requests).poll_next(cx));
             match item {
                 Poll::Ready(Some(Ok(batch))) => self.accept(batch.into(), parts)?,
@@ -218,7 +290,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
                 Poll::Pending => break,
             }
         }
-        Ok(())
+        Ok(self.waiting.pop_front())
     }
 }
 
@@ -233,52 +305,34 @@ impl<S: AnyStorage, Q: Batch> Stream for BatchStream<S, Q> {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        let mut answers = Responses::default();
-        let mut bytes = 0;
-        while answers.request_ids.len() < MESSAGE_ANSWERS && bytes < MESSAGE_BYTES {
-            if !this.finished && this.stop.as_mut().poll(cx).is_ready() {
-                this.finished = true;
-            }
-            if let Err(status) = this.poll_requests(cx) {
-                return Poll::Ready(Some(Err(status)));
-            }
-            let before = answers.request_ids.len();
-            while answers.request_ids.len() < MESSAGE_ANSWERS
-                && bytes < MESSAGE_BYTES
-                && let Poll::Ready(Some(Done { id, answer, room })) = Pin::new(&mut this.running).poll_next(cx)
-            {
-                answers.request_ids.push(id);
-                answers.responses.push(answer);
-                bytes += room.bytes();
-                this.unsent.add(room);
-            }
-            // Answers made room below the limit: look once more whether the client has sent something.
-            if answers.request_ids.len() == before {
-                break;
-            }
+        if let Some((runner, sender)) = this.runner.take() {
+            this.task.spawn(runner.run(sender));
         }
-        if !answers.request_ids.is_empty() {
-            this.report_health(&mut answers);
-            Poll::Ready(Some(Ok(answers.into())))
-        } else if this.finished && this.running.is_empty() {
-            Poll::Ready(None)
-        } else {
-            Poll::Pending
-        }
+        Poll::Ready(ready!(this.packed.poll_recv(cx)).map(|packed| {
+            let (mut responses, rooms) = packed?;
+            rooms.into_iter().for_each(|room| this.unsent.add(room));
+            this.report_health(&mut responses);
+            Ok(responses.into())
+        }))
     }
 }
 
 /// Runs one command; its answer has the number of the command.
-async fn run<S: AnyStorage>(Message { raw, txn, .. }: &Message<S>, command: Request, room: &Arc<AnswerRoom>) -> Answer {
+async fn run<S: AnyStorage>(
+    Message { raw, txn, .. }: &Message<S>,
+    command: Request,
+    id: Option<WriteId>,
+    room: &Arc<AnswerRoom>,
+) -> Answer {
     match command {
         Request::RawGet(request) => Answer::RawGet(raw.get(request, room).await),
         Request::RawBatchGet(request) => Answer::RawBatchGet(raw.batch_get(request, room).await),
-        Request::RawPut(request) => Answer::RawPut(raw.put(request).await),
-        Request::RawBatchPut(request) => Answer::RawBatchPut(raw.batch_put(request).await),
-        Request::RawDelete(request) => Answer::RawDelete(raw.delete(request).await),
-        Request::RawBatchDelete(request) => Answer::RawBatchDelete(raw.batch_delete(request).await),
+        Request::RawPut(request) => Answer::RawPut(raw.for_write(id).put(request).await),
+        Request::RawBatchPut(request) => Answer::RawBatchPut(raw.for_write(id).batch_put(request).await),
+        Request::RawDelete(request) => Answer::RawDelete(raw.for_write(id).delete(request).await),
+        Request::RawBatchDelete(request) => Answer::RawBatchDelete(raw.for_write(id).batch_delete(request).await),
         Request::RawScan(request) => Answer::RawScan(raw.scan(request, room).await),
-        Request::RawDeleteRange(request) => Answer::RawDeleteRange(raw.delete_range(request).await),
+        Request::RawDeleteRange(request) => Answer::RawDeleteRange(raw.for_write(id).delete_range(request).await),
         Request::RawBatchScan(request) => Answer::RawBatchScan(raw.batch_scan(request, room).await),
         Request::Get(request) => Answer::Get(txn.run(request, room).await),
         Request::BatchGet(request) => Answer::BatchGet(txn.run(request, room).await),
@@ -363,7 +417,7 @@ mod tests {
     #[test]
     fn little_is_copied_when_a_command_starts() {
         let (message, room) = fixture();
-        let bytes = size_of_val(&run(&message, Request::Empty(Default::default()), &room));
+        let bytes = size_of_val(&run(&message, Request::Empty(Default::default()), None, &room));
         assert!(bytes <= 4096, "{bytes} bytes");
     }
 }

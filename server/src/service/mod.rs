@@ -64,6 +64,8 @@ mod tests;
 use std::sync::Arc;
 
 use coprocessor::Dag;
+use proto::Extended;
+use proto::extpb::RawWriteExt;
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::tikv_server::Tikv;
@@ -182,6 +184,14 @@ impl<S: AnyStorage> TikvService<S> {
         response
     }
 
+    /// Serves a compare-and-swap that may have an id.
+    async fn swap_once(&self, request: Request<Extended<RawCasRequest, RawWriteExt>>) -> Answer<RawCasResponse> {
+        let (room, library) = (self.answers.room(request.remote_addr()), ClientLibrary::of(&request));
+        let Extended { base, extra } = request.into_inner();
+        let response = self.raw.for_write(extra.id).compare_and_swap(base, &room).await;
+        Ok(Unsent::response(library.compare_and_swap(response), room))
+    }
+
     /// Answers a command of a transaction.
     async fn kv<C: Rpc>(&self, request: Request<C>) -> Answer<txn::ResponseOf<C>> {
         let room = self.answers.room(request.remote_addr());
@@ -254,10 +264,7 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     }
 
     async fn raw_compare_and_swap(&self, request: Request<RawCasRequest>) -> Answer<RawCasResponse> {
-        let room = self.answers.room(request.remote_addr());
-        let library = ClientLibrary::of(&request);
-        let response = self.raw.compare_and_swap(request.into_inner(), &room).await;
-        Ok(Unsent::response(library.compare_and_swap(response), room))
+        self.swap_once(request.map(Extended::from)).await
     }
 
     async fn raw_checksum(&self, request: Request<RawChecksumRequest>) -> Answer<RawChecksumResponse> {

@@ -131,6 +131,7 @@ async fn each_client_gets_an_unknown_outcome_in_the_form_that_it_understands() {
             text if text.contains("code: Unavailable") => "status",
             text if text.contains("undetermined_result: Some") => "typed",
             text if text.contains("stale_command: Some") => "retry",
+            text if text.contains("raft_entry_too_large: Some") => "final",
             text if text.contains("region_error: None") && text.contains("undetermined") => "text",
             text => panic!("{text}"),
         }
@@ -138,7 +139,8 @@ async fn each_client_gets_an_unknown_outcome_in_the_form_that_it_understands() {
     for (agent, unary, batched, swap) in [
         ("grpc-go/1.26.0", "status", "empty", "text"),
         ("application", "status", "typed", "typed"),
-        ("grpc-java-netty/1.60.0", "typed", "typed", "text"),
+        ("grpc-java-netty/1.60.0", "typed", "typed", "final"),
+        ("grpc-python/1.60.0", "typed", "typed", "text"),
     ] {
         let (channel, _, _trigger) = serve_for(agent).await;
         let mut client = TikvClient::new(channel);

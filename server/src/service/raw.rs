@@ -5,6 +5,7 @@
 //! on the calling thread. Scans, checksums and large batch gets first take their snapshot without blocking anything and then walk
 //! it in the pool for blocking work. [`RawKeys`] gives all of them API V2.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use client::bulk::PageResponse;
 use futures_util::FutureExt;
 use proto::errorpb;
+use proto::extpb::WriteId;
 use proto::kvrpcpb::*;
 use storage::ext::keyspace::{Access, RawKeys};
 use storage::ext::{Replica, Unreplicated};
@@ -78,6 +80,19 @@ impl<S: AnyStorage> RawCommands<S> {
     /// The same for commands that have all come by now: they share what can be shared.
     pub fn together(&self) -> Self {
         Self { store: self.store.for_batch(), arrived: Some(Instant::now()), ..self.clone() }
+    }
+
+    /// The same for one write, which is applied at most once if it has an id.
+    pub(super) fn for_write(&self, id: Option<WriteId>) -> Cow<'_, Self> {
+        let Some(id) = id else { return Cow::Borrowed(self) };
+        Cow::Owned(Self {
+            store: self.store.for_write(id),
+            clock: self.clock.clone(),
+            walks: self.walks.clone(),
+            load_sink: None,
+            metrics: self.metrics.clone(),
+            ..*self
+        })
     }
 
     /// The transactional commands over the same storage.

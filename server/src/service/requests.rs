@@ -61,7 +61,7 @@ impl RequestMemory {
     /// RESOURCE_EXHAUSTED.
     pub fn admit(self: &Arc<Self>, request: Request<Body>) -> Result<(Request<Body>, Arc<RequestRoom>), Status> {
         let mut taken = self.nothing(client(request.extensions()));
-        taken.add(2 * BASE + size(request.headers()))?;
+        taken.add(2 * BASE + size(request.headers())).map_err(unexecuted)?;
         let room = Arc::new(RequestRoom { request: taken, messages: Mutex::default() });
         let counted = room.clone();
         // So many bytes are set aside for a message at once.
@@ -74,14 +74,30 @@ impl RequestMemory {
         Taken { memory: self.clone(), client, used: 0, held: 0 }
     }
 
-    fn take(&self, client: Client, bytes: usize) -> Result<(), Status> {
+    /// Takes `bytes` more for a message that then holds `total`.
+    fn take(&self, client: Client, bytes: usize, total: usize) -> Result<(), Status> {
         if self.shares.take(client, bytes) {
             return Ok(());
         }
         self.refused.inc();
         let reason = "the request memory quota is exhausted; read pending responses, or send less data at once";
-        Err(Status::resource_exhausted(reason))
+        let status = Status::resource_exhausted(reason);
+        Err(if total.saturating_add(2 * BASE) <= self.shares.largest() {
+            marked(status, proto::IS_TRANSIENT)
+        } else {
+            status
+        })
     }
+}
+
+fn marked(mut status: Status, key: &'static str) -> Status {
+    status.metadata_mut().insert(key, 1.into());
+    status
+}
+
+/// Tells the client that no request of this call or stream has an unknown outcome.
+pub(super) fn unexecuted(status: Status) -> Status {
+    marked(status, proto::WAS_DRAINED)
 }
 
 fn client(extensions: &Extensions) -> Client {
@@ -107,7 +123,7 @@ impl Taken {
         self.used = self.used.saturating_add(bytes);
         let needed = self.used.saturating_sub(BASE);
         if needed > self.held {
-            self.memory.take(self.client, needed - self.held)?;
+            self.memory.take(self.client, needed - self.held, needed)?;
             self.held = needed;
         }
         Ok(())
@@ -137,7 +153,7 @@ impl RequestRoom {
     /// A message of `length` bytes begins.
     fn begin(&self, length: usize) -> Result<(), Status> {
         let mut message = self.request.memory.nothing(self.request.client);
-        message.add(length)?;
+        message.add(length).map_err(unexecuted)?;
         self.messages().push_back(message);
         Ok(())
     }

@@ -62,6 +62,10 @@ impl<S: AnyStorage> Service<http::Request<Body>> for TikvRouter<S> {
             let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
             return call.unary(move |request| async move { service.raw_scan_page(request).await });
         }
+        if rpc == "RawCompareAndSwap" {
+            let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
+            return call.unary(move |request| async move { service.swap_once(request).await });
+        }
         match Unsupported::of_rpc(rpc) {
             // On the wire, a stream of one response is the same as a unary response.
             Some(command) => Call::with_limit(request, self.max_request_bytes)

@@ -28,7 +28,7 @@ use storage::txn::{TxnResponse, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited, Inline};
 use super::read_load::LoadSink;
-use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
+use super::walks::{INLINE_GETS, Kind, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, panics};
 use crate::clock::SystemClock;
 #[cfg(not(without_compat))]
@@ -239,7 +239,7 @@ impl<S: AnyStorage> TxnCommands<S> {
         let response = match context::check(&ctx, self.cluster_id) {
             Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
             Ok(()) => {
-                let running = self.walks.run(room.client(), work(self.store.clone(), ctx));
+                let running = self.walks.run_as(room.client(), Kind::Write, work(self.store.clone(), ctx));
                 // Boxed, so that this rare path does not enlarge the future of every batched command.
                 match stopwatch.time(Box::pin(panics::catch(name, running)).as_mut()).await {
                     Ok(result) => result.unwrap_or_else(A::failed),
@@ -282,7 +282,8 @@ impl<S: AnyStorage> TxnCommands<S> {
             }
             false => Err(deadline_exceeded()),
         };
-        let ran = tokio::time::timeout(LONGEST_WALK, self.walks.run(client, running)).await;
+        let kind = if <C as AnyCommand>::KIND.writes() { Kind::Write } else { Kind::Read };
+        let ran = tokio::time::timeout(LONGEST_WALK, self.walks.run_as(client, kind, running)).await;
         ran.unwrap_or_else(too_late).unwrap_or_else(ResponseOf::<C>::failed)
     }
 

@@ -3,6 +3,9 @@
 //! A few bytes of request can make a store look at millions of keys, and one message can bring thousands of them. So the walks of one connection run a
 //! few at a time, on threads that give way to those of raft. The others wait where they cost nothing, and end with the client that has
 //! sent them.
+//!
+//! Invariants: walks leave part of the pool to the store's own work, such as its heartbeat. A write, which may hold
+//! latches, never waits for the turn of a read.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -21,6 +24,9 @@ use crate::blocking::{self, Erased, Work};
 pub(super) const INLINE_GETS: usize = 128;
 /// Walks of one connection that run at a time.
 pub(super) const AT_A_TIME: usize = 8;
+/// The reads and the writes of all connections that run at a time. The pool has 64 threads.
+const ALL_READS: usize = 40;
+const ALL_WRITES: usize = 16;
 /// How long a request may wait for its turn and run, unless its client allows less.
 pub(super) const LONGEST_WALK: Duration = Duration::from_secs(60);
 
@@ -31,11 +37,35 @@ pub(super) fn deadline_exceeded() -> storage::Error {
 
 /// See the module. Clones share everything.
 #[derive(Clone, Default)]
-pub struct Walks(Arc<Mutex<BTreeMap<Client, Weak<Semaphore>>>>);
+pub struct Walks(Arc<Queues>);
+
+struct Queues {
+    by_client: Mutex<BTreeMap<(Client, Kind), Weak<Semaphore>>>,
+    reads: Arc<Semaphore>,
+    writes: Arc<Semaphore>,
+}
+
+// Part of the released API. A semaphore has no state that a panic could leave half changed.
+impl std::panic::RefUnwindSafe for Queues {}
+
+impl Default for Queues {
+    fn default() -> Self {
+        let [reads, writes] = [ALL_READS, ALL_WRITES].map(Semaphore::new).map(Arc::new);
+        Self { by_client: Mutex::default(), reads, writes }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Read,
+    Write,
+}
 
 /// The right to walk once.
 pub struct Turn {
     permit: OwnedSemaphorePermit,
+    /// Acquired only for the walk itself, because a turn may first wait for a stalled region.
+    threads: Arc<Semaphore>,
 }
 
 impl Walks {
@@ -44,8 +74,13 @@ impl Walks {
     /// # Errors
     /// None for now; a closed queue would be a stop.
     pub async fn turn(&self, client: Client) -> storage::Result<Turn> {
-        let permit = stages::during(Stage::Queue, self.queue(client).acquire_owned()).await;
-        Ok(Turn { permit: permit.map_err(|_| storage::Error::Stopped)? })
+        self.turn_of(client, Kind::Read).await
+    }
+
+    async fn turn_of(&self, client: Client, kind: Kind) -> storage::Result<Turn> {
+        let threads = if kind == Kind::Read { self.0.reads.clone() } else { self.0.writes.clone() };
+        let permit = stages::during(Stage::Queue, self.queue((client, kind)).acquire_owned()).await;
+        Ok(Turn { permit: permit.map_err(|_| storage::Error::Stopped)?, threads })
     }
 
     /// Runs a future that may walk whenever it is its turn. While it waits for something else it has neither a turn nor a thread.
@@ -53,10 +88,19 @@ impl Walks {
     /// # Errors
     /// [`storage::Error::Stopped`] if the pool is closed.
     pub async fn run<T: Send + 'static>(&self, client: Client, future: Running<T>) -> storage::Result<T> {
-        self.run_erased(client, Box::pin(async { Erased::new(future.await) })).await.map(Erased::restore)
+        self.run_as(client, Kind::Read, future).await
     }
 
-    async fn run_erased(&self, client: Client, mut future: Running<Erased>) -> storage::Result<Erased> {
+    pub(super) async fn run_as<T: Send + 'static>(
+        &self,
+        client: Client,
+        kind: Kind,
+        future: Running<T>,
+    ) -> storage::Result<T> {
+        self.run_erased(client, kind, Box::pin(async { Erased::new(future.await) })).await.map(Erased::restore)
+    }
+
+    async fn run_erased(&self, client: Client, kind: Kind, mut future: Running<Erased>) -> storage::Result<Erased> {
         let bell = Arc::new(Bell::default());
         loop {
             let waker = Waker::from(bell.clone());
@@ -66,7 +110,7 @@ impl Walks {
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
                 (polled, future, stages::collect(&mut times), times)
             };
-            let (polled, rest, waiting_in, times) = self.turn(client).await?.walk(step).await?;
+            let (polled, rest, waiting_in, times) = self.turn_of(client, kind).await?.walk(step).await?;
             // The request's stopwatch does not see what was reported on the other thread.
             stages::report(&times);
             match (polled, waiting_in) {
@@ -79,8 +123,8 @@ impl Walks {
     }
 
     /// Lives as long as somebody of the client waits or walks.
-    fn queue(&self, client: Client) -> Arc<Semaphore> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn queue(&self, client: (Client, Kind)) -> Arc<Semaphore> {
+        let mut queues = self.0.by_client.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(queue) = queues.get(&client).and_then(Weak::upgrade) {
             return queue;
         }
@@ -113,21 +157,20 @@ impl Turn {
         self.walk_erased(Box::new(move || Erased::new(walk()))).await.map(Erased::restore)
     }
 
-    fn walk_erased(self, walk: Work) -> impl Future<Output = storage::Result<Erased>> {
+    async fn walk_erased(self, walk: Work) -> storage::Result<Erased> {
         let queued = Instant::now();
+        let thread = self.threads.acquire_owned().await.map_err(|_| storage::Error::Stopped)?;
         let task = blocking::spawn(Box::new(move || {
             let mut times = StageTimes::default();
             times[Stage::Queue] = queued.elapsed();
             raftstore::threads::give_way();
             let result = walk();
-            drop(self.permit);
+            drop((self.permit, thread));
             Erased::new((result, times))
         }));
-        async {
-            let (result, times): (Erased, StageTimes) = task.await?.restore();
-            stages::report(&times);
-            Ok(result)
-        }
+        let (result, times): (Erased, StageTimes) = task.await?.restore();
+        stages::report(&times);
+        Ok(result)
     }
 }
 
@@ -176,6 +219,24 @@ mod tests {
         drop(next.await.unwrap());
         drop(turns);
         drop(walks.turn(client(3)).await.unwrap());
-        assert_eq!(walks.0.lock().unwrap().len(), 1, "nothing is kept of those that are gone");
+        assert_eq!(walks.0.by_client.lock().unwrap().len(), 1, "nothing is kept of those that are gone");
+    }
+
+    #[test]
+    fn scans_take_neither_the_whole_pool_nor_the_turns_of_writes() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(64).enable_time().build();
+        runtime.unwrap().block_on(async {
+            let (walks, client) = (Walks::default(), |port| Some(std::net::SocketAddr::from(([127, 0, 0, 1], port))));
+            let ((_hold, held), mut scans) = (tokio::sync::broadcast::channel::<()>(1), Vec::new());
+            for number in 0..100 {
+                let mut held = held.resubscribe();
+                let scan = walks.run(client(number / 10), Box::pin(async move { held.blocking_recv() }));
+                let mut scan = Box::pin(tokio::task::unconstrained(scan));
+                assert!(futures_util::poll!(&mut scan).is_pending());
+                scans.push(scan);
+            }
+            let write = walks.run_as(client(0), Kind::Write, Box::pin(async {}));
+            tokio::time::timeout(LONGEST_WALK, write).await.unwrap().unwrap();
+        });
     }
 }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::codec::{Incoming, Outgoing};
-use proto::extpb::{BatchRequestExt, BatchResponseExt};
+use proto::extpb::{BatchRequestExt, BatchResponseExt, CommandFields};
 use proto::kvrpcpb::HealthFeedback;
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_response::Response;
@@ -14,7 +14,7 @@ use proto::{Added, Extended};
 use tonic::Status;
 use tonic::codec::EncodeBuf;
 
-pub(super) type AnyRequest = Extended<Request, Added<BatchRequestExt>>;
+pub(super) type AnyRequest = Extended<Extended<Request, Added<BatchRequestExt>>, CommandFields>;
 pub(super) type AnyResponse = Extended<Response, Added<BatchResponseExt>>;
 
 /// A request message of `BatchCommands`.
@@ -53,7 +53,11 @@ pub struct Responses {
 
 impl From<BatchCommandsRequest> for Requests {
     fn from(batch: BatchCommandsRequest) -> Self {
-        let requests = batch.requests.into_iter().map(Extended::from).collect();
+        let requests = batch
+            .requests
+            .into_iter()
+            .map(|request| AnyRequest { base: request.into(), extra: CommandFields::default() })
+            .collect();
         Self { requests, request_ids: batch.request_ids }
     }
 }

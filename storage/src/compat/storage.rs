@@ -154,6 +154,15 @@ pub trait Storage: Clone + Send + Sync + 'static {
     fn compat_replica(&self) -> impl Replica<Self::Reader> {
         ReleasedReplica(self)
     }
+
+    #[doc(hidden)]
+    fn compat_scoped(&self, scope: Scope) -> Self {
+        match scope {
+            Scope::Batch => self.together(),
+            Scope::Flashback(start_ts) => self.in_flashback(start_ts),
+            Scope::Write(_) => self.clone(),
+        }
+    }
 }
 
 impl<S: KvStorage> Storage for S {
@@ -240,6 +249,10 @@ impl<S: KvStorage> Storage for S {
     fn compat_replica(&self) -> impl Replica<Self::Reader> {
         self.replica()
     }
+
+    fn compat_scoped(&self, scope: Scope) -> Self {
+        self.scoped(scope)
+    }
 }
 
 impl<S: Storage> AnyStorage for S {
@@ -263,10 +276,7 @@ impl<S: Storage> AnyStorage for S {
     }
 
     fn scoped(&self, scope: Scope) -> Self {
-        match scope {
-            Scope::Batch => self.together(),
-            Scope::Flashback(start_ts) => self.in_flashback(start_ts),
-        }
+        self.compat_scoped(scope)
     }
 
     fn replica(&self) -> impl Replica<Self::Reader> {

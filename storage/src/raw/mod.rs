@@ -78,6 +78,12 @@ impl<S: AnyStorage> RawStore<S> {
         Self { storage: self.storage.scoped(Scope::Batch), ..self.clone() }
     }
 
+    /// Returns a handle for one write with this id; see [`Scope::Write`].
+    #[cfg(not(core_only))]
+    pub fn for_write(&self, id: proto::extpb::WriteId) -> Self {
+        Self { storage: self.storage.scoped(Scope::Write(id)), ..self.clone() }
+    }
+
     /// The underlying storage.
     pub fn storage(&self) -> &S {
         &self.storage

@@ -69,6 +69,7 @@ pub struct Cluster {
     folder: TempDir,
     schedulers: Vec<Scheduler>,
     scheduler_args: Vec<String>,
+    configured_schedulers: usize,
     stores: Vec<Store>,
     config_file: Option<PathBuf>,
     open_files: Option<u32>,
@@ -135,7 +136,16 @@ impl Cluster {
         let scheduler = |_| Scheduler { addr: ports::free_address(), proxy: None, program: None, process: None };
         let schedulers = (0..options.schedulers).map(scheduler).collect();
         let (scheduler_args, open_files) = (options.scheduler_args, options.open_files);
-        Cluster { folder, schedulers, scheduler_args, stores, config_file, open_files, environments: BTreeMap::new() }
+        Cluster {
+            folder,
+            schedulers,
+            scheduler_args,
+            configured_schedulers: options.configured_schedulers,
+            stores,
+            config_file,
+            open_files,
+            environments: BTreeMap::new(),
+        }
     }
 
     fn spawn(&self, name: &str, program: &Path, args: &[String], log: &Path) -> Process {
@@ -222,7 +232,7 @@ impl Cluster {
             "--status-addr".into(),
             store.status_addr.clone(),
             "--scheduler".into(),
-            self.scheduler_addrs().join(","),
+            self.scheduler_addrs()[..self.configured_schedulers.min(self.schedulers.len())].join(","),
             "--data-dir".into(),
             store.data_dir.display().to_string(),
         ];

@@ -9,6 +9,7 @@ use crate::limits;
 pub struct Options {
     pub(crate) stores: usize,
     pub(crate) schedulers: usize,
+    pub(crate) configured_schedulers: usize,
     store_config: Option<String>,
     has_stable_leaders: bool,
     pub(crate) scheduler_args: Vec<String>,
@@ -22,6 +23,7 @@ impl Default for Options {
         Options {
             stores: 3,
             schedulers: 1,
+            configured_schedulers: usize::MAX,
             store_config: None,
             has_stable_leaders: false,
             scheduler_args,
@@ -40,6 +42,11 @@ impl Options {
     /// The number of schedulers.
     pub fn schedulers(self, schedulers: usize) -> Self {
         Self { schedulers, ..self }
+    }
+
+    /// The stores are configured with only the first `count` schedulers.
+    pub fn configured_schedulers(self, count: usize) -> Self {
+        Self { configured_schedulers: count, ..self }
     }
 
     /// The text of every store's configuration file.

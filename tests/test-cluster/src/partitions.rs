@@ -34,6 +34,15 @@ impl Cluster {
         link
     }
 
+    /// The proxy in front of a member.
+    pub fn proxy(&self, member: Member) -> &Proxy {
+        let proxy = match member {
+            Member::Scheduler(number) => &self.schedulers[number].proxy,
+            Member::Store(number) => &self.stores[number].proxy,
+        };
+        &proxy.as_ref().expect("a cluster with proxies").0
+    }
+
     /// The address behind a store's proxy, which no cut affects.
     pub fn store_addr_behind_proxy(&self, number: usize) -> &str {
         &self.stores[number].proxy.as_ref().expect("a cluster with proxies").1
@@ -78,11 +87,7 @@ impl Cluster {
             };
             let sources = self.members().into_iter().filter(is_cut);
             let pids: Vec<u32> = sources.filter_map(|source| Some(self.process_of(source).as_ref()?.pid())).collect();
-            let proxy = match target {
-                Member::Scheduler(number) => &self.schedulers[number].proxy,
-                Member::Store(number) => &self.stores[number].proxy,
-            };
-            proxy.as_ref().expect("a cluster with proxies").0.cut(&pids);
+            self.proxy(target).cut(&pids);
         }
     }
 }

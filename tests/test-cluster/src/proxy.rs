@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,8 +20,22 @@ use crate::{Link, ports};
 pub struct Proxy {
     addr: String,
     cut: watch::Sender<Arc<Cut>>,
+    hold: watch::Sender<Option<(Direction, BTreeSet<u16>)>>,
+    accepted: Arc<AtomicUsize>,
     task: AbortHandle,
 }
+
+/// One direction of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// From the client to the server.
+    Requests,
+    /// From the server to the client.
+    Responses,
+}
+
+/// The direction that is held in the connections from these ports.
+type Hold = watch::Receiver<Option<(Direction, BTreeSet<u16>)>>;
 
 /// The processes that are cut off.
 #[derive(Default)]
@@ -51,14 +66,18 @@ impl Proxy {
         let addr = ports::free_address();
         let listener = TcpListener::bind(&addr).await.expect("bind a proxy");
         let (cut, changes) = watch::channel(Arc::default());
+        let (hold, held) = watch::channel(None);
+        let accepted = Arc::new(AtomicUsize::new(0));
+        let counter = accepted.clone();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
-                connections.spawn(forward(client, target.clone(), link.clone(), changes.clone()));
+                counter.fetch_add(1, Ordering::Relaxed);
+                connections.spawn(forward(client, target.clone(), link.clone(), changes.clone(), held.clone()));
                 while connections.try_join_next().is_some() {}
             }
         });
-        Self { addr, cut, task: task.abort_handle() }
+        Self { addr, cut, hold, accepted, task: task.abort_handle() }
     }
 
     /// `host:port` of the proxy.
@@ -66,9 +85,25 @@ impl Proxy {
         &self.addr
     }
 
+    /// How many connections it has accepted.
+    pub fn connections(&self) -> usize {
+        self.accepted.load(Ordering::Relaxed)
+    }
+
     /// Slows down the connections that are opened until the next [`cut`](Self::cut).
     pub fn slow_down(&self, bytes_per_second: u32, delay: Duration) {
         self.cut.send_replace(Arc::new(Cut { slowness: Some((bytes_per_second, delay)), ..Cut::default() }));
+    }
+
+    /// Holds back one direction of this process's open connections, as packet loss does. New connections work.
+    pub fn hold(&self, direction: Direction) {
+        let port = self.addr.parse::<std::net::SocketAddr>().expect("the address of a socket").port();
+        self.hold.send_replace(Some((direction, source_ports(&[std::process::id()], port))));
+    }
+
+    /// Delivers what was held back, even if its sender has given up.
+    pub fn release(&self) {
+        self.hold.send_replace(None);
     }
 
     /// From now on drops the traffic of exactly these processes.
@@ -89,6 +124,7 @@ async fn forward(
     target: String,
     link: Option<Arc<Link>>,
     mut cut: watch::Receiver<Arc<Cut>>,
+    hold: Hold,
 ) -> std::io::Result<()> {
     let ends = Ends { from: client.peer_addr()?.port(), to: client.local_addr()?.port(), accepted: Instant::now() };
     if !is_cut(&mut cut, ends).await {
@@ -100,10 +136,12 @@ async fn forward(
             if let Some(link) = link {
                 return link.relay(&mut client, &mut server).await;
             }
-            let Some(slowness) = slowness else {
-                return tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop);
-            };
             let (near, far) = (client.split(), server.split());
+            let Some(slowness) = slowness else {
+                let requests = copy_unless_held(near.0, far.1, (Direction::Requests, ends.from), hold.clone());
+                let responses = copy_unless_held(far.0, near.1, (Direction::Responses, ends.from), hold);
+                return tokio::try_join!(requests, responses).map(drop);
+            };
             tokio::try_join!(copy_slowly(near.0, far.1, slowness), copy_slowly(far.0, near.1, slowness)).map(drop)
         });
         // Nothing is copied while a change is examined, so a cut takes effect at once.
@@ -120,6 +158,37 @@ async fn forward(
     }
     wait_for_end(&mut cut, ends).await;
     Ok(())
+}
+
+async fn copy_unless_held(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    (direction, port): (Direction, u16),
+    mut hold: Hold,
+) -> std::io::Result<()> {
+    let (mut buffer, mut was_held) = (vec![0; 8 << 10], false);
+    loop {
+        let read = from.read(&mut buffer).await;
+        let is_free = hold.wait_for(|hold| {
+            let held = hold.as_ref().filter(|(_, ports)| ports.contains(&port));
+            was_held |= held.is_some();
+            held.is_none_or(|(held, _)| *held != direction)
+        });
+        is_free.await.map(drop).map_err(std::io::Error::other)?;
+        return match read {
+            Ok(bytes @ 1..) => match to.write_all(&buffer[..bytes]).await {
+                Ok(()) => continue,
+                Err(error) if was_held && direction == Direction::Responses => {
+                    return tokio::io::copy(&mut from, &mut tokio::io::sink()).await.and(Err(error));
+                }
+                failed => failed,
+            },
+            // The server must not learn that the client has given up, or it would cancel the late requests.
+            _ if was_held && direction == Direction::Requests => Ok(()),
+            Ok(0) => to.shutdown().await,
+            Err(error) => Err(error),
+        };
+    }
 }
 
 /// Buffers without a limit, so that the sender cannot tell how far its data has come.

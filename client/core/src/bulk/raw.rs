@@ -75,18 +75,13 @@ impl<C: Cluster> RawClient<C> {
     /// # Errors
     /// Those of [`put`](Self::put). Some pairs may have been written, and the call can be repeated.
     pub async fn batch_put_with_ttl(&self, entries: impl IntoIterator<Item = (Bytes, Bytes, u64)>) -> Result<()> {
-        let request = |part: &[(Bytes, (Bytes, u64))]| {
-            let (pairs, ttls) = part
-                .iter()
-                .map(|(key, (value, ttl))| {
-                    (KvPair { key: key.clone(), value: value.clone(), ..Default::default() }, *ttl)
-                })
-                .unzip();
+        let request = |part: Vec<(Bytes, (Bytes, u64))>| {
+            let pair = |(key, (value, ttl))| (KvPair { key, value, ..Default::default() }, ttl);
+            let (pairs, ttls) = part.into_iter().map(pair).unzip();
             RawBatchPutRequest { pairs, ttls, ..Default::default() }
         };
         let last: BTreeMap<_, _> = entries.into_iter().map(|(key, value, ttl)| (key, (value, ttl))).collect();
-        let responses = self.write_all(Vec::from_iter(last), request).await?;
-        responses.into_iter().try_for_each(|(_, response)| Error::refused(response.error))
+        self.sender().write_all(Vec::from_iter(last), request).await
     }
 
     /// The first key of a range; `None` if the range is empty.

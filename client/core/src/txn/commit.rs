@@ -6,19 +6,25 @@
 //!
 //! With async commit the last prewrite commits the transaction. One-phase commit leaves no locks at all.
 //!
+//! No deadlock detector sees a prewrite's wait. So a prewrite that may hold locks waits only for an older prewrite, and
+//! otherwise fails with a conflict.
+//!
 //! Owned by the transaction. Invariant: every error but [`Error::Undetermined`] means that the transaction is not
 //! committed and never will be. Only then does the client roll its locks back.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
-use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, PrewriteRequest};
+use proto::kvrpcpb::{
+    Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, KeyError, LockInfo, PrewriteRequest,
+};
 
-use super::locks::Fate;
-use super::{Transaction, WithPrimary};
+use super::locks::{Fate, is_pessimistic};
+use super::{HEARTBEAT_INTERVAL, Transaction, WithPrimary};
 use crate::Cluster;
-use crate::budget::Budget;
+use crate::budget::{Budget, before};
 use crate::error::{Error, Result};
 use crate::sender::{Item, REQUEST_BYTES};
 
@@ -43,6 +49,11 @@ enum Prewritten {
     Lost(Error),
 }
 
+/// Whether a request that has failed with `error` may take effect all the same.
+fn may_have_applied(error: &Error, budget: &Budget) -> bool {
+    budget.is_in_doubt || !matches!(error, Error::TimedOut { .. } | Error::Conflict { .. })
+}
+
 impl<C: Cluster> Transaction<C> {
     /// Commits all writes atomically, and returns the commit timestamp. A transaction that has neither written nor
     /// locked a key returns its start timestamp.
@@ -63,6 +74,7 @@ impl<C: Cluster> Transaction<C> {
         let Some(primary) = self.primary() else { return Ok(self.start_ts()) };
         self.primary = Some(primary.clone());
         let mut budget = self.sender().budget();
+        budget.is_committing = true;
         let committed = self.run_phases(&primary, &mut budget).await;
         if !self.has_lost_in_one_phase
             && committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_)))
@@ -92,11 +104,23 @@ impl<C: Cluster> Transaction<C> {
         if may_promise {
             budget.reserve = SETTLE_TIME.min(budget.left(self.sender().cluster().now()) / 4);
         }
-        let prewritten = self.prewrite(mutations, min_commit_ts, may_promise, budget).await;
+        // Even a small prewrite may wait for longer than its locks live.
+        let (prewritten, _heartbeats) = {
+            let mut prewrite = pin!(self.prewrite(mutations, min_commit_ts, may_promise, budget));
+            match before(&**self.sender().cluster(), HEARTBEAT_INTERVAL, prewrite.as_mut()).await {
+                Some(prewritten) => (prewritten, None),
+                None => {
+                    let heartbeats = self.heartbeats();
+                    (prewrite.await, heartbeats)
+                }
+            }
+        };
         budget.reserve = Duration::ZERO;
         let prewritten = match prewritten {
             Ok(prewritten) => prewritten,
-            Err(error) if may_promise && budget.has_sent => self.settle_interrupted(error, budget).await?,
+            Err(error) if may_promise && may_have_applied(&error, budget) => {
+                self.settle_interrupted(error, budget).await?
+            }
             Err(error) => Prewritten::Rejected(error),
         };
         match prewritten {
@@ -134,6 +158,7 @@ impl<C: Cluster> Transaction<C> {
     ) -> Result<Prewritten> {
         let (mut one_pc_commit_ts, mut promises) = (0, Vec::new());
         while !left.is_empty() {
+            let mut locks = Vec::new();
             let request = |part: &[WithPrimary]| self.prewrite_request(part, min_commit_ts, may_promise);
             for (part, answer) in self.sender().ask_all(std::mem::take(&mut left), request, budget).await? {
                 if answer.errors.is_empty() {
@@ -143,16 +168,20 @@ impl<C: Cluster> Transaction<C> {
                 }
                 let is_whole = may_promise && part.len() == self.buffer.len();
                 let is_alone = is_whole && self.for_update_ts == 0 && !budget.is_retry && !budget.is_in_doubt;
-                for error in answer.errors {
-                    match &error.locked {
-                        Some(lock) => self.sender().make_way(lock, budget).await?,
+                for mut error in answer.errors {
+                    match error.locked.take() {
+                        Some(lock) => locks.push(lock),
                         None if error.conflict.is_some() && is_alone => {
                             return Ok(Prewritten::Lost(Error::of_key(self.start_ts(), error)));
                         }
-                        None => return Ok(Prewritten::Rejected(Error::of_key(self.start_ts(), error))),
+                        None => return self.final_error(error, budget).map(Prewritten::Rejected),
                     }
                 }
                 left.extend(part);
+            }
+            let may_hold_locks = !promises.is_empty() || budget.is_in_doubt;
+            if !locks.is_empty() {
+                self.make_way(locks, may_hold_locks, budget).await?;
             }
         }
         Ok(match one_pc_commit_ts {
@@ -160,6 +189,26 @@ impl<C: Cluster> Transaction<C> {
             0 if may_promise && !promises.contains(&0) => Prewritten::Promised(promises.into_iter().fold(0, u64::max)),
             0 => Prewritten::Locked,
         })
+    }
+
+    /// Removes the locks in a prewrite's way, or waits for them, or fails if that wait could be part of a cycle.
+    async fn make_way(&self, locks: Vec<LockInfo>, may_hold_locks: bool, budget: &mut Budget) -> Result<()> {
+        let blockers = self.sender().check_blockers(locks, None, budget).await?;
+        let is_unordered = |lock: &&LockInfo| lock.lock_version > self.start_ts() || is_pessimistic(lock);
+        let unordered = blockers.iter().filter(|it| !it.is_decided()).map(|it| &it.locks[0]).find(is_unordered);
+        match unordered.filter(|_| may_hold_locks) {
+            Some(lock) => Err(Error::Conflict { txn: self.start_ts(), key: lock.key.clone(), written: 0 }),
+            None => self.sender().wait_for(&blockers, budget).await,
+        }
+    }
+
+    /// A key error that proves that the transaction cannot commit. Fails with one that says nothing about an earlier
+    /// attempt, such as a limit that only the new leader has.
+    fn final_error(&self, error: KeyError, budget: &Budget) -> Result<Error> {
+        match Error::of_key(self.start_ts(), error) {
+            error @ Error::Refused(_) if budget.is_in_doubt => Err(error),
+            error => Ok(error),
+        }
     }
 
     fn prewrite_request(&self, part: &[WithPrimary], min_commit_ts: u64, may_promise: bool) -> PrewriteRequest {
@@ -203,6 +252,7 @@ impl<C: Cluster> Transaction<C> {
 
     async fn commit_primary(&self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {
         loop {
+            budget.is_in_doubt = false;
             let commit_ts = self.sender().timestamp(budget).await?;
             let request = CommitRequest {
                 start_version: self.start_ts(),
@@ -210,12 +260,16 @@ impl<C: Cluster> Transaction<C> {
                 keys: vec![primary.clone()],
                 ..Default::default()
             };
-            match self.sender().ask_key(primary, &request, budget).await.map_err(Error::into_undetermined)?.error {
+            let response = match self.sender().ask_key(primary, &request, budget).await {
+                Err(error) if may_have_applied(&error, budget) => return Err(error.into_undetermined()),
+                response => response?,
+            };
+            match response.error {
                 None => return Ok(commit_ts),
                 Some(error) if error.commit_ts_expired.is_some() => {
                     budget.check(&**self.sender().cluster(), "readers keep pushing the commit timestamp")?;
                 }
-                Some(error) => return Err(Error::of_key(self.start_ts(), error)),
+                Some(error) => return Err(self.final_error(error, budget).unwrap_or_else(Error::into_undetermined)),
             }
         }
     }

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::kvrpcpb::{CommitRequest, KeyError, Mutation, Op, PrewriteRequest};
 
-use super::locks::in_the_way;
 use super::{LOCK_LIFE, TxnClient};
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
@@ -136,26 +135,15 @@ impl<C: Cluster> TxnClient<C> {
 
     /// Removes the locks that stopped an attempt, or waits for them. Returns `false`, for the next attempt.
     async fn clear_way(&self, start_ts: u64, errors: Vec<KeyError>, budget: &mut Budget) -> Result<bool> {
-        let mut by_txn = BTreeMap::<_, Vec<_>>::new();
+        let mut locks = Vec::new();
         for mut error in errors {
             match error.locked.take() {
-                Some(lock) => by_txn.entry((lock.lock_version, lock.lock_type)).or_default().push(lock),
+                Some(lock) => locks.push(lock),
                 None => return self.back_off(Error::of_key(start_ts, error), budget).await,
             }
         }
-        for locks in by_txn.values() {
-            // An interrupted load leaves thousands of locks with one outcome. Only a prewrite lock tells that outcome.
-            if [Op::Put, Op::Del].contains(&locks[0].lock_type()) {
-                let fate = self.sender.fate_of(&locks[0], 0, budget).await?;
-                self.sender.finish(locks, fate, budget).await?;
-            } else {
-                for lock in locks {
-                    self.sender.settle(lock, budget).await?;
-                }
-            }
-        }
-        let last = by_txn.values().flatten().next().map(in_the_way).unwrap_or_default();
-        budget.wait(&**self.sender.cluster(), Reason::Lock, &last).await.map(|()| false)
+        let blockers = self.sender.check_blockers(locks, None, budget).await?;
+        self.sender.wait_for(&blockers, budget).await.map(|()| false)
     }
 
     /// Returns `false` after a pause if another attempt may succeed, and otherwise the error.

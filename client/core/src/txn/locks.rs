@@ -1,6 +1,7 @@
 //! What to do about a lock of another transaction: its primary key tells what has become of it, and whoever finds it decided finishes its work.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_types::timestamp::physical;
@@ -10,15 +11,15 @@ use proto::kvrpcpb::{
 };
 
 use crate::Cluster;
-use crate::budget::{Budget, Reason};
+use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::sender::Sender;
 
 /// What has become of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It is under way.
-    Open,
+    /// It is under way, and expires after this time unless it sends a heartbeat.
+    Open(Duration),
     /// It is under way, and will be committed behind the asker's timestamp, if at all.
     Later,
     /// It was committed at this timestamp.
@@ -39,10 +40,15 @@ pub(super) fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
     current_ts == END_OF_TIME || physical(current_ts).saturating_sub(physical(lock.lock_version)) >= lock.lock_ttl
 }
 
-fn fate(status: &CheckTxnStatusResponse) -> Fate {
+fn open(lock: &LockInfo, ttl: u64, current_ts: u64) -> Fate {
+    let age = physical(current_ts).saturating_sub(physical(lock.lock_version));
+    Fate::Open(Duration::from_millis(ttl.saturating_sub(age)))
+}
+
+fn fate(lock: &LockInfo, status: &CheckTxnStatusResponse, current_ts: u64) -> Fate {
     match (status.lock_ttl, status.action()) {
         (1.., Action::MinCommitTsPushed) => Fate::Later,
-        (1.., _) => Fate::Open,
+        (ttl @ 1.., _) => open(lock, ttl, current_ts),
         _ if status.commit_version > 0 => Fate::Committed(status.commit_version),
         _ => Fate::RolledBack,
     }
@@ -58,7 +64,7 @@ impl<C: Cluster> Sender<C> {
     /// Decides a lock's transaction now: it is rolled back unless it is committed.
     pub(crate) async fn force_fate(&self, lock: &LockInfo, budget: &mut Budget) -> Result<Fate> {
         match self.fate_at(lock, 0, END_OF_TIME, budget).await? {
-            Fate::Open | Fate::Later => {
+            Fate::Open(_) | Fate::Later => {
                 Err(Error::Refused(format!("{}, and the store did not roll that transaction back", in_the_way(lock))))
             }
             decided => Ok(decided),
@@ -97,14 +103,14 @@ impl<C: Cluster> Sender<C> {
                     continue;
                 }
                 return match error.txn_not_found.is_some() || error.primary_mismatch.is_some() {
-                    true => Ok(Fate::Open),
+                    true => Ok(open(lock, lock.lock_ttl, current_ts)),
                     false => Err(Error::of_key(lock.lock_version, error)),
                 };
             }
             let promised = status.lock_info.as_ref().filter(|lock| lock.use_async_commit && !request.force_sync_commit);
             match promised {
-                None => return Ok(fate(&status)),
-                Some(primary) if !is_expired(primary, current_ts) => return Ok(fate(&status)),
+                None => return Ok(fate(lock, &status, current_ts)),
+                Some(primary) if !is_expired(primary, current_ts) => return Ok(fate(lock, &status, current_ts)),
                 Some(primary) => match self.fate_by_secondaries(primary, budget).await? {
                     Some(fate) => return Ok(fate),
                     None => request.force_sync_commit = true,
@@ -147,7 +153,7 @@ impl<C: Cluster> Sender<C> {
     /// Removes locks of a decided transaction. They are all pessimistic, or none is.
     pub(crate) async fn finish(&self, locks: &[LockInfo], fate: Fate, budget: &mut Budget) -> Result<()> {
         let commit_version = match fate {
-            Fate::Open | Fate::Later => return Ok(()),
+            Fate::Open(_) | Fate::Later => return Ok(()),
             Fate::Committed(commit_ts) => commit_ts,
             Fate::RolledBack => 0,
         };
@@ -172,32 +178,6 @@ impl<C: Cluster> Sender<C> {
             self.ask_all(locked, request, budget).await?.into_iter().find_map(|(_, answer)| answer.error)
         };
         error.map_or(Ok(()), |error| Err(Error::of_key(start_version, error)))
-    }
-
-    /// Removes a lock if its transaction is decided, or each such holder of a shared lock. Returns whether all were.
-    pub(super) async fn settle(&self, lock: &LockInfo, budget: &mut Budget) -> Result<bool> {
-        let holders =
-            if lock.shared_lock_infos.is_empty() { std::slice::from_ref(lock) } else { &lock.shared_lock_infos };
-        let mut are_gone = true;
-        for holder in holders {
-            are_gone &= self.settle_holder(holder, budget).await?;
-        }
-        Ok(are_gone)
-    }
-
-    async fn settle_holder(&self, lock: &LockInfo, budget: &mut Budget) -> Result<bool> {
-        budget.check(&**self.cluster(), &in_the_way(lock))?;
-        let fate = self.fate_of(lock, 0, budget).await?;
-        self.finish(std::slice::from_ref(lock), fate, budget).await?;
-        Ok(matches!(fate, Fate::Committed(_) | Fate::RolledBack))
-    }
-
-    /// Makes way for a write: the same, and waits a little for a transaction that is not decided.
-    pub(super) async fn make_way(&self, lock: &LockInfo, budget: &mut Budget) -> Result<()> {
-        match self.settle(lock, budget).await? {
-            true => Ok(()),
-            false => budget.wait(&**self.cluster(), Reason::Lock, &in_the_way(lock)).await,
-        }
     }
 }
 

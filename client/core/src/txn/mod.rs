@@ -8,6 +8,7 @@
 //! single request commits it and leaves no locks. [`TxnClient`] is the entry point.
 
 mod abandoned;
+mod blockers;
 mod buffer;
 mod commit;
 mod load;
@@ -21,7 +22,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::kvrpcpb::{KeyError, Mutation};
+use proto::kvrpcpb::{KeyError, Mutation, write_conflict};
 
 use crate::budget::Reason;
 use crate::error::{Error, Result};
@@ -171,11 +172,16 @@ const IMMEDIATE_RETRIES: u32 = 3;
 
 /// How long the lock of a transaction counts without a sign of life.
 const LOCK_LIFE: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Error {
     /// What the data has against a command of a transaction. Locks are another matter, see [`locks`].
     pub(crate) fn of_key(txn: u64, error: KeyError) -> Self {
         if let Some(conflict) = error.conflict {
+            if conflict.reason() == write_conflict::Reason::SelfRolledBack {
+                let key = conflict.key.escape_ascii();
+                return Self::RolledBack { txn, reason: format!("it expired before it had locked key \"{key}\"") };
+            }
             return Self::Conflict { txn, key: conflict.key, written: conflict.conflict_commit_ts };
         }
         if let Some(there) = error.already_exist {

@@ -4,7 +4,6 @@
 //! and the next request passes all of that transaction's locks. So a large transaction costs no request per key, and
 //! the values in its locks count towards the byte limit.
 
-use std::collections::BTreeSet;
 use std::ops::RangeBounds;
 use std::pin::pin;
 use std::sync::Arc;
@@ -84,7 +83,7 @@ impl<C: Cluster> PageSource<C> for Snapshot<C> {
         let send = |store, request| sender.cluster().scan_page(store, request);
         let Some(response) = sender.attempt_page(region, scan, send, budget).await? else { return Ok(None) };
         if let Some(error) = response.base.error {
-            self.pass(error, budget).await?;
+            self.pass(vec![error], budget).await?;
             return Ok(None);
         }
         let mut pairs = response.base.pairs;
@@ -94,13 +93,9 @@ impl<C: Cluster> PageSource<C> for Snapshot<C> {
             Some(locked) => Some(locked.key.clone()),
             None => pairs.last().filter(|_| is_full).map(|last| after(&last.key)),
         };
-        let mut seen = BTreeSet::new();
-        for error in blocked.into_iter().filter_map(|pair| pair.error) {
-            if seen.insert(error.locked.as_ref().map(|lock| lock.lock_version)) {
-                self.pass(*error, budget).await?;
-            }
-        }
-        if pairs.is_empty() && !seen.is_empty() {
+        let is_stuck = pairs.is_empty() && !blocked.is_empty();
+        self.pass(blocked.into_iter().filter_map(|pair| Some(*pair.error?)).collect(), budget).await?;
+        if is_stuck {
             // Without progress, the next request shares this one's deadline.
             budget.check(&**sender.cluster(), "a key stays locked")?;
             return Ok(None);

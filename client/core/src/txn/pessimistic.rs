@@ -11,18 +11,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, TxnHeartBeatRequest};
+use proto::kvrpcpb::{
+    LockInfo, Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, ScanLockRequest, TxnHeartBeatRequest,
+};
 
+use super::blockers::Blocker;
 use super::buffer::Write;
 use super::locks::is_expired;
-use super::{LOCK_LIFE, Transaction, WithPrimary};
+use super::{HEARTBEAT_INTERVAL, LOCK_LIFE, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
+use crate::scan::after;
+use crate::sender::Item;
 
 /// How long a store queues a lock request. The client then checks whether the holder is alive, and asks again at once:
 /// stores detect deadlocks only among queued requests.
 const LOCK_WAIT: Duration = Duration::from_millis(100);
+/// For more keys, a scan finds the locks faster than one lock request after another.
+const FEW_KEYS: usize = 4;
+const SCANNED_LOCKS: u32 = 4096;
 
 impl<C: Cluster> Transaction<C> {
     /// Locks keys that the transaction does not hold yet, and adds them to its buffer.
@@ -77,13 +85,10 @@ impl<C: Cluster> Transaction<C> {
                 return Ok(found);
             }
             let has_waited = self.sender().cluster().now() - asked >= LOCK_WAIT / 2;
-            for error in errors {
-                match &error.locked {
-                    Some(lock) if has_waited || !waits => {
-                        let is_gone = self.sender().settle(lock, &mut budget).await?;
-                        self.has_met_dead_client = is_gone && is_expired(lock, self.requested_ts);
-                    }
-                    Some(lock) => self.sender().make_way(lock, &mut budget).await?,
+            let mut locks = Vec::new();
+            for mut error in errors {
+                match error.locked.take() {
+                    Some(lock) => locks.push(lock),
                     // The next attempt has a newer timestamp, and sees the conflicting write.
                     None if error.conflict.is_some() => {
                         budget.check(&**self.sender().cluster(), "other transactions keep writing the key")?;
@@ -91,8 +96,45 @@ impl<C: Cluster> Transaction<C> {
                     None => return Err(Error::of_key(self.start_ts(), error)),
                 }
             }
+            if !locks.is_empty() {
+                Box::pin(self.pass_holders(locks, &wanted, waits && !has_waited, &mut budget)).await?;
+            }
             // Request all keys again: a lock of this attempt may be lost by now, and its value out of date.
         }
+    }
+
+    /// Removes the locks of decided transactions from the `wanted` keys, which are sorted.
+    async fn pass_holders(
+        &mut self,
+        locks: Vec<LockInfo>,
+        wanted: &[WithPrimary],
+        backs_off: bool,
+        budget: &mut Budget,
+    ) -> Result<()> {
+        let blockers = self.sender().check_blockers(locks, None, budget).await?;
+        // A response names only the first lock in its way.
+        if blockers.iter().any(Blocker::is_decided) && wanted.len() > FEW_KEYS {
+            let others = self.other_locks(wanted, budget).await?;
+            self.sender().check_blockers(others, None, budget).await?;
+        }
+        self.has_met_dead_client = blockers.iter().all(Blocker::is_decided)
+            && blockers.iter().any(|blocker| is_expired(&blocker.locks[0], self.requested_ts));
+        if backs_off { self.sender().wait_for(&blockers, budget).await } else { Ok(()) }
+    }
+
+    /// A page of other transactions' locks among each region's `wanted` keys.
+    async fn other_locks(&self, wanted: &[WithPrimary], budget: &mut Budget) -> Result<Vec<LockInfo>> {
+        let request = |part: &[WithPrimary]| ScanLockRequest {
+            max_version: self.requested_ts,
+            start_key: part[0].key().clone(),
+            end_key: after(part[part.len() - 1].key()),
+            limit: SCANNED_LOCKS,
+            context: None,
+        };
+        let responses = self.sender().ask_all(wanted.to_vec(), request, budget).await?;
+        let locks = responses.into_iter().flat_map(|(_, response)| response.locks);
+        let is_wanted = |key: &Bytes| wanted.binary_search_by(|item| item.key().cmp(key)).is_ok();
+        Ok(locks.filter(|lock| lock.lock_version != self.start_ts() && is_wanted(&lock.key)).collect())
     }
 
     /// Releases, in the background, the locks that failed or cancelled calls may have left.
@@ -125,15 +167,19 @@ impl<C: Cluster> Transaction<C> {
 
     /// Sends heartbeats for the primary lock until the transaction is dropped.
     pub(super) fn stay_alive(&mut self) {
-        let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return };
+        self.sign_of_life = self.heartbeats();
+    }
+
+    /// Sends heartbeats while the result exists.
+    pub(super) fn heartbeats(&self) -> Option<Arc<()>> {
+        let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return self.sign_of_life.clone() };
         let sign = Arc::new(());
         let (is_alive, sender, began) = (Arc::downgrade(&sign), self.sender().clone(), self.began);
         let (primary, start_version) = (primary.clone(), self.start_ts());
-        self.sign_of_life = Some(sign);
         let cluster = self.sender().cluster().clone();
         cluster.clone().spawn(Box::pin(async move {
             loop {
-                cluster.sleep(LOCK_LIFE / 3).await;
+                cluster.sleep(HEARTBEAT_INTERVAL).await;
                 if is_alive.strong_count() == 0 {
                     return;
                 }
@@ -147,6 +193,7 @@ impl<C: Cluster> Transaction<C> {
                 let _late = sender.ask_key(&primary, &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
             }
         }));
+        Some(sign)
     }
 }
 

@@ -12,8 +12,9 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
 
-use super::locks::{Fate, in_the_way};
-use crate::budget::{Budget, Reason};
+use super::blockers::Blocker;
+use super::locks::Fate;
+use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
 use crate::regions::Region;
@@ -88,7 +89,7 @@ impl<C: Cluster> Snapshot<C> {
             let answer = self.sender.ask_key(key, &request, budget).await?;
             match answer.error {
                 None => return Ok((!answer.not_found).then_some(answer.value)),
-                Some(error) => self.pass(error, budget).await?,
+                Some(error) => self.pass(vec![error], budget).await?,
             }
         }
     }
@@ -101,8 +102,11 @@ impl<C: Cluster> Snapshot<C> {
         &self,
         wanted: impl IntoIterator<Item = impl Into<Bytes>>,
     ) -> Result<BTreeMap<Bytes, Bytes>> {
-        let mut left: Vec<Bytes> = wanted.into_iter().map(Into::into).collect();
-        let (mut found, mut budget) = (BTreeMap::new(), self.sender.budget());
+        self.batch_get_within(wanted.into_iter().map(Into::into).collect(), &mut self.sender.budget()).await
+    }
+
+    async fn batch_get_within(&self, mut left: Vec<Bytes>, budget: &mut Budget) -> Result<BTreeMap<Bytes, Bytes>> {
+        let mut found = BTreeMap::new();
         while !left.is_empty() {
             let (context, version) = (self.context(), self.ts);
             let request = |part: &[Bytes]| BatchGetRequest {
@@ -111,10 +115,11 @@ impl<C: Cluster> Snapshot<C> {
                 version,
                 ..Default::default()
             };
-            let answers = self.sender.ask_all(std::mem::take(&mut left), request, &mut budget).await?;
+            let answers = self.sender.ask_all(std::mem::take(&mut left), request, budget).await?;
+            let mut errors = Vec::new();
             for (part, answer) in answers {
                 if let Some(error) = answer.error {
-                    self.pass(error, &mut budget).await?;
+                    errors.push(error);
                     left.extend(part);
                     continue;
                 }
@@ -122,12 +127,13 @@ impl<C: Cluster> Snapshot<C> {
                     match error {
                         None => _ = found.insert(key, value),
                         Some(error) => {
-                            self.pass(*error, &mut budget).await?;
+                            errors.push(*error);
                             left.push(key);
                         }
                     }
                 }
             }
+            self.pass(errors, budget).await?;
         }
         Ok(found)
     }
@@ -153,21 +159,28 @@ impl<C: Cluster> Snapshot<C> {
     }
 
     /// Gets past what stops a read, or waits a little.
-    pub(super) async fn pass(&self, error: KeyError, budget: &mut Budget) -> Result<()> {
-        let Some(lock) = error.locked else { return Err(Error::of_key(self.ts, error)) };
-        let fate = self.sender.fate_of(&lock, self.ts, budget).await?;
-        match fate {
-            Fate::Open => return budget.wait(&**self.sender.cluster(), Reason::Lock, &in_the_way(&lock)).await,
-            Fate::Committed(commit_ts) if commit_ts <= self.ts => self.passed().through.push(lock.lock_version),
-            Fate::Later | Fate::Committed(_) | Fate::RolledBack => self.passed().past.push(lock.lock_version),
+    pub(super) async fn pass(&self, errors: Vec<KeyError>, budget: &mut Budget) -> Result<()> {
+        if errors.is_empty() {
+            return Ok(());
         }
-        // For those who come next.
-        let (sender, mut budget) = (self.sender.clone(), self.sender.budget());
-        self.sender.cluster().spawn(Box::pin(async move {
-            // If that fails, somebody else comes upon the lock.
-            let _left = sender.finish(&[lock], fate, &mut budget).await;
-        }));
-        Ok(())
+        let lock_of = |mut error: KeyError| error.locked.take().ok_or_else(|| Error::of_key(self.ts, error));
+        let locks = errors.into_iter().map(lock_of).collect::<Result<_>>()?;
+        let blockers = self.sender.check_blockers(locks, Some(self.ts), budget).await?;
+        for Blocker { locks, fate } in &blockers {
+            let start_ts = locks[0].lock_version;
+            match *fate {
+                Fate::Open(_) => {}
+                Fate::Committed(commit_ts) if commit_ts <= self.ts => self.passed().through.push(start_ts),
+                Fate::Later | Fate::Committed(_) | Fate::RolledBack => self.passed().past.push(start_ts),
+            }
+        }
+        let (decided, open): (Vec<_>, _) = blockers.into_iter().partition(Blocker::is_decided);
+        for Blocker { locks, fate } in decided {
+            // For the next readers, who repeat this if it fails.
+            let (sender, mut budget) = (self.sender.clone(), self.sender.budget());
+            self.sender.cluster().spawn(Box::pin(async move { _ = sender.finish(&locks, fate, &mut budget).await }));
+        }
+        self.sender.wait_for(&open, budget).await
     }
 }
 
@@ -192,34 +205,16 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
         let (context, version, key_only) = (self.context(), self.ts, self.key_only);
         let request =
             ScanRequest { context, start_key, end_key, limit, version, reverse, key_only, ..Default::default() };
-        let Some(answer) = self.sender.attempt(region, request, budget).await? else { return Ok(None) };
-        if let Some(error) = answer.error {
-            self.pass(error, budget).await?;
-            return Ok(None);
+        let Some(mut answer) = self.sender.attempt(region, request, budget).await? else { return Ok(None) };
+        let in_pairs = answer.pairs.iter_mut().filter_map(|pair| Some(*pair.error.take()?));
+        let errors = Vec::from_iter(answer.error.into_iter().chain(in_pairs));
+        if !errors.is_empty() {
+            // The repeated request passes all locks of these transactions.
+            return self.pass(errors, budget).await.map(|()| None);
         }
         let is_full = answer.pairs.len() >= limit as usize;
-        let mut stopped_at = answer.pairs.last().filter(|_| is_full).map(|pair| pair.key.clone());
-        let mut pairs = Vec::with_capacity(answer.pairs.len());
-        let began = self.sender.cluster().now();
-        for KvPair { key, value, error, .. } in answer.pairs {
-            let is_locked = error.is_some();
-            let value = match error {
-                None => Some(value),
-                Some(error) => {
-                    self.pass(*error, budget).await?;
-                    self.get_within(&key, budget).await?
-                }
-            };
-            // Many locks may take longer than one timeout, so the next page resolves the rest.
-            let is_late = is_locked && budget.is_most_of_it(self.sender.cluster().now() - began);
-            if is_late {
-                stopped_at = Some(key.clone());
-            }
-            pairs.extend(value.map(|value| (key, value)));
-            if is_late {
-                break;
-            }
-        }
+        let stopped_at = answer.pairs.last().filter(|_| is_full).map(|pair| pair.key.clone());
+        let pairs = answer.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
         Ok(Some(Page { pairs, stopped_at }))
     }
 }

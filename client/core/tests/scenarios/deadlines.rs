@@ -14,7 +14,7 @@ use client_core::txn::Mode;
 use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Result, Sender, TxnClient, Unreachable};
 use futures_util::TryStreamExt;
 use proto::errorpb;
-use proto::kvrpcpb::{PrewriteResponse, RawCasResponse, RawPutResponse};
+use proto::kvrpcpb::{CommitResponse, PrewriteResponse, RawCasResponse, RawPutResponse};
 use proto::metapb::{Peer, Region};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -36,6 +36,10 @@ struct State {
     is_transferring: bool,
     grace: Duration,
     undetermined_responses: usize,
+    /// The error of all later commits, and of puts with a stamp below 100.
+    rejection: Option<errorpb::Error>,
+    has_sessions: bool,
+    stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
     may_be_applied: bool,
     asked: Vec<u64>,
@@ -61,6 +65,8 @@ impl State {
     fn serve(&mut self, request: Outgoing) -> Incoming {
         let undetermined = errorpb::Error { undetermined_result: Some(Default::default()), ..Default::default() };
         let region_error = (self.asked.len() <= self.undetermined_responses).then_some(undetermined);
+        let is_rejected = !self.has_sessions || matches!(self.stamps.last(), Some(Some(..100)));
+        let region_error = region_error.or(self.rejection.clone().filter(|_| is_rejected));
         let Outgoing::Batched(request) = request else {
             self.may_be_applied = true;
             return Incoming::Swap(RawCasResponse { region_error, ..Default::default() });
@@ -75,7 +81,7 @@ impl State {
             Request::RawPut(_) => (true, Response::RawPut(RawPutResponse { region_error, ..Default::default() })),
             Request::RawBatchPut(_) => (true, Response::RawBatchPut(Default::default())),
             Request::RawDeleteRange(_) => (true, Response::RawDeleteRange(Default::default())),
-            Request::Commit(_) => (true, Response::Commit(Default::default())),
+            Request::Commit(_) => (true, Response::Commit(CommitResponse { region_error, ..Default::default() })),
             Request::Prewrite(prewrite) => {
                 let response = PrewriteResponse { one_pc_commit_ts: prewrite.try_one_pc.into(), ..Default::default() };
                 (prewrite.try_one_pc, Response::Prewrite(response))
@@ -105,10 +111,15 @@ impl Cluster for World {
         Ok(1)
     }
 
+    async fn session_time(&self) -> Result<Option<Duration>, Unreachable> {
+        Ok(self.state().has_sessions.then_some(Duration::from_millis(5)))
+    }
+
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
         let (response, time) = {
             let mut state = self.state();
             state.asked.push(store);
+            state.stamps.push(call.write_id().map(|id| id.stamp));
             state.busy_until = state.busy_until.max(state.now) + state.service_time;
             (state.serve(call.into_outgoing()), state.busy_until - state.now)
         };
@@ -267,4 +278,28 @@ fn a_grace_period_extends_waits_but_not_retries() {
     assert!(result.is_err() && state.now <= TIMEOUT, "{result:?} at {:?}", state.now);
     let (result, state) = run("put", State { service_time: 100 * SECOND, ..lenient() });
     assert!(matches!(result, Err(Error::Undetermined(_))) && state.now == 35 * SECOND, "{result:?}");
+}
+
+fn busy(reason: &str) -> Option<errorpb::Error> {
+    let server_is_busy = Some(errorpb::ServerIsBusy { reason: reason.to_owned(), ..Default::default() });
+    Some(errorpb::Error { server_is_busy, ..Default::default() })
+}
+
+#[test]
+fn a_rejected_commit_is_undetermined_only_if_it_is_stale() {
+    let stale = Some(errorpb::Error { stale_command: Some(Default::default()), ..Default::default() });
+    let results = [busy("full"), stale].map(|rejection| run("two phases", State { rejection, ..Default::default() }).0);
+    assert!(matches!(results, [Err(Error::TimedOut { .. }), Err(Error::Undetermined(_))]), "{results:?}");
+}
+
+#[test]
+fn a_write_changes_its_stamp_only_while_no_attempt_is_in_doubt() {
+    for (reason, next) in [(&proto::session::expired(99)[..], Some(100)), (proto::session::DISABLED, None)] {
+        let state = || State { has_sessions: true, rejection: busy(reason), ..Default::default() };
+        let (result, after) = run("put", state());
+        assert_eq!((result.is_ok(), after.stamps), (true, vec![Some(5), next]), "{reason}");
+        let (result, after) = run("put", State { undetermined_responses: 1, ..state() });
+        assert!(matches!(result, Err(Error::Undetermined(_))), "{reason}: {result:?}");
+        assert!(after.stamps.iter().all(|stamp| *stamp == Some(5)), "{reason}: {:?}", after.stamps);
+    }
 }

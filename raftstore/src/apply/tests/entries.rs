@@ -33,7 +33,7 @@ fn a_write_goes_to_the_batch_and_not_to_the_engine_2b() {
         let (entry, _) = applier.write(index, &loaded.region, write);
         match applier.worker.execute(&mut loaded, &entry).unwrap().unwrap() {
             Outcome::Written(swap) => swap.map(|swap| swap.succeeded),
-            Outcome::Changed(_) => unreachable!("entry {index} is a write"),
+            Outcome::Each(_) | Outcome::Changed(_) => unreachable!("entry {index} is a write"),
         }
     };
     let changes = ["f", "d", "g", "e"].map(|key| put(Cf::Raw, key));

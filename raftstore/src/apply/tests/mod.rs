@@ -2,6 +2,8 @@
 
 mod entries;
 mod regions;
+#[cfg(not(core_only))]
+mod sessions;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use prost::Message;

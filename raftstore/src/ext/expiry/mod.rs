@@ -59,7 +59,7 @@ impl From<WriteCommand> for QueuedWrite {
         if let (Write::Changes(changes), Some(_)) = (&mut command.write, condition) {
             changes.retain(|change| change.cf() == Cf::Raw);
         }
-        Self { command, bytes, condition }
+        Self { command, bytes, condition, id: None }
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `check_…`, `may_…` | it can reject or postpone the operation |
 //! | `intercept_…` | if it returns true, the core skips the input |
 //! | `override_…` | if it returns `Some`, the core uses that instead of its own result |
+//! | `around_…` | it calls the core's function, unless the input belongs to an extension |
 //! | any other | it is a query, or handles an input that belongs to an extension |
 //!
 //! Invariant: a hook of the apply worker changes replicated state in the same way on every replica (R-APPLY-SAME).
@@ -34,8 +35,8 @@ pub(crate) use message::{
     before_message, before_send, before_step, intercept_raft_message, on_message, on_raft_message,
 };
 pub(crate) use request::{
-    after_batch, after_writes, before_batch, check_access, check_request, check_write, mail_of, on_read_confirmed,
-    on_write, propose_write,
+    after_batch, after_writes, around_propose, before_batch, check_access, check_request, check_write, mail_of,
+    on_read_confirmed, on_write, propose_write,
 };
 pub(crate) use snapshot::{
     before_restore, before_snapshot, keep_ranges, may_generate_snapshot, may_restore, on_snapshot_generated,
@@ -56,8 +57,8 @@ pub(crate) use tick::{
     intercept_tick, may_tick_raft, on_tick,
 };
 pub(crate) use worker::{
-    after_apply_write, before_apply_round, before_apply_write, intercept_destroy, on_apply_error, on_apply_work,
-    on_persist, on_scan_error,
+    after_apply_split, after_apply_write, around_apply_write, before_apply_round, before_apply_write, before_report,
+    intercept_destroy, on_apply_error, on_apply_work, on_persist, on_scan_error,
 };
 #[cfg(not(core_only))]
 pub(crate) use {

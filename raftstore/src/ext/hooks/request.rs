@@ -1,14 +1,14 @@
 //! Hooks on the way of a read or a write, from the router to its proposal or response.
 
 use bytes::Bytes;
-use proto::metapb::Region;
+use proto::{extpb::WriteId, metapb::Region};
 use storage::{Engine, Modify, space};
 
 use crate::{
     batch::{Mail, Router},
-    command::{RequestHeader, WriteCallback, WriteCommand},
+    command::{RequestHeader, Write, WriteCallback, WriteCommand},
     error::Result,
-    ext::{expiry::Condition, flashback},
+    ext::{expiry::Condition, flashback, sessions::WriteIds},
     message::{PeerMessage, QueuedWrite},
     peer::{Effects, Peer},
     refusal::Refusal,
@@ -47,10 +47,10 @@ pub(crate) fn on_read_confirmed<E: Engine>(peer: &mut Peer<E>, started: u64) {
 }
 
 /// The form in which a write enters the mailbox.
-pub(crate) fn mail_of<S>(command: WriteCommand) -> Mail<PeerMessage<S>> {
-    match Condition::of(&command.write) {
-        Some(_) => Mail::ConditionalWrite(Box::new(command.into())),
-        None => Mail::Message(PeerMessage::Write(command)),
+pub(crate) fn mail_of<S>(command: WriteCommand, id: Option<WriteId>) -> Mail<PeerMessage<S>> {
+    match (Condition::of(&command.write), id) {
+        (None, None) => Mail::Message(PeerMessage::Write(command)),
+        _ => Mail::ConditionalWrite(Box::new(QueuedWrite { id, ..command.into() })),
     }
 }
 
@@ -72,6 +72,16 @@ pub(crate) fn propose_write<E: Engine>(
     callback: WriteCallback,
 ) {
     peer.propose_expiry(changes, condition, callback);
+}
+
+/// Proposes writes as one entry.
+pub(crate) fn around_propose<E: Engine>(
+    peer: &mut Peer<E>,
+    write: Write,
+    ids: WriteIds,
+    callbacks: Vec<WriteCallback>,
+) {
+    peer.propose_with_ids(write, ids, callbacks);
 }
 
 /// A batch is about to be proposed. Returns the keys whose in-memory state it replaces.

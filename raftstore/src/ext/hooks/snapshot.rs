@@ -1,14 +1,15 @@
 //! Hooks in the generation and the restore of a snapshot.
 
 use bytes::Bytes;
-use proto::{eraftpb::Snapshot, metapb::Region, recoverypb::GcState};
+use prost::Message;
+use proto::{Extended, eraftpb::Snapshot, extpb::SessionTable, metapb::Region, recoverypb::GcState};
 use slog::Logger;
 use storage::{Engine, Reader, WriteBatch};
 
 use crate::{
     apply::ApplyWorker,
     error::Result,
-    ext::{recovery::quarantine, safe_points, state::Extensions},
+    ext::{recovery::quarantine, safe_points, sessions::table, state::Extensions},
     meta::StoreMeta,
     metrics::Metrics,
     peer::Peer,
@@ -22,8 +23,8 @@ pub(crate) fn may_generate_snapshot<E: Engine>(worker: &ApplyWorker<E>, region_i
 }
 
 /// What a snapshot carries besides its `RaftSnapshotData`.
-pub(crate) fn snapshot_extra(kv: &impl Reader, region: &Region) -> Result<GcState> {
-    safe_points::for_snapshot(kv, region)
+pub(crate) fn snapshot_extra(kv: &impl Reader, region: &Region) -> Result<Extended<GcState, SessionTable>> {
+    Ok(Extended { base: safe_points::for_snapshot(kv, region)?, extra: table::read(kv, region.id)? })
 }
 
 /// A worker has generated a snapshot, or has failed to.
@@ -51,6 +52,8 @@ pub(crate) fn on_snapshot_rejected(ext: &mut Extensions, meta: &mut StoreMeta) {
 /// Adds to the batch that begins a restore.
 pub(crate) fn before_restore<E: Engine>(peer: &mut Peer<E>, snapshot: &Snapshot, kv: &mut WriteBatch) {
     safe_points::put_received(kv, &peer.context.concurrency, snapshot);
+    table::delete(&peer.context.engines.kv, kv, peer.region.id);
+    table::put(kv, peer.region.id, &SessionTable::decode(snapshot.data.clone()).unwrap_or_default());
     peer.absorb_sources(kv);
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn on_tombstone_loaded<E: Engine>(
     region_id: u64,
     state: &RegionLocalState,
 ) -> Result<()> {
+    crate::ext::sessions::table::delete_destroyed(&context.engines.kv, region_id)?;
     if state.merge_state.is_some() { delete_apply_state(context, region_id) } else { Ok(()) }
 }
 

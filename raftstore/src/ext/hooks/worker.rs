@@ -6,7 +6,7 @@ use proto::{eraftpb::Entry, raft_serverpb::RaftLocalState};
 use storage::{Engine, WriteBatch};
 
 use crate::{
-    apply::{ApplyRegion, ApplyWorker},
+    apply::{ApplyRegion, ApplyWorker, Outcome},
     batch::Router,
     command::Write,
     error::{Error, Result},
@@ -73,6 +73,26 @@ pub(crate) fn before_apply_write<E: Engine>(
         safe_points::put_swept(&mut worker.batch, worker.router.concurrency(), &region.region, changes);
     }
     Ok(batch_start)
+}
+
+/// Executes a write, or the part of it that is not a repetition.
+pub(crate) fn around_apply_write<E: Engine>(
+    worker: &mut ApplyWorker<E>,
+    region: &mut ApplyRegion,
+    entry: &Entry,
+    write: Write,
+) -> Result<Outcome> {
+    worker.execute_once(region, entry, write)
+}
+
+/// A split is in the batch.
+pub(crate) fn after_apply_split<E: Engine>(worker: &mut ApplyWorker<E>, region: &mut ApplyRegion) -> Result<()> {
+    worker.copy_sessions(region)
+}
+
+/// The round's batch is written, and the peers do not know that yet.
+pub(crate) fn before_report<E: Engine>(worker: &mut ApplyWorker<E>) -> Result<()> {
+    worker.trim_sessions()
 }
 
 /// A write is in the batch.

@@ -48,6 +48,7 @@ impl<E: Engine> ApplyWorker<E> {
             }
             Step::Commit(source, prepared_at) => {
                 let frozen = self.frozen_source(after.id, source, prepared_at)?;
+                self.absorb_sessions(region, source.id)?;
                 merge::put_absorbed(&mut self.batch, frozen, self.store_id);
                 put_region(&mut self.batch, &after, PeerState::Normal);
                 region.split_off.clear();

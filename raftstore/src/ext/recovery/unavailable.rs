@@ -24,7 +24,7 @@ use crate::{
     batch::Router,
     env::KnownRegion,
     error::Result,
-    ext::merge::is_merged_away,
+    ext::{merge::is_merged_away, sessions},
     keys,
     message::Lookup,
     meta::StoreMeta,
@@ -75,6 +75,7 @@ pub(crate) fn destroy<E: Engine>(
     put_tombstone(&mut whole, &region, peer, (0, 0));
     let records = whole.into_ops().into_iter().filter(|op| !matches!(op, Modify::DeleteRange { .. }));
     let mut batch: WriteBatch = records.collect();
+    sessions::table::delete(&context.engines.kv, &mut batch, region.id);
     #[cfg(not(core_only))]
     meta.ext.salvage.remove(region.id);
     for (start, end) in meta.free_parts(&region.start_key, &region.end_key) {

@@ -16,7 +16,7 @@ use crate::{
     entry,
     epoch::EpochRule,
     error::Result,
-    ext::hooks,
+    ext::{hooks, sessions::WriteIds},
     message::{Proposal, QueuedWrite, Waiting},
     refusal::Refusal,
 };
@@ -29,6 +29,7 @@ const MAX_PROPOSALS: usize = 1024;
 struct Batch {
     changes: Vec<Modify>,
     bytes: usize,
+    ids: WriteIds,
     callbacks: Vec<WriteCallback>,
 }
 
@@ -72,7 +73,7 @@ impl<E: Engine> Peer<E> {
         self.proposals.write_bytes = 0;
         let (started, last) = (self.context.leases.now(), self.node.raft.last_index());
         let mut batch = Batch::default();
-        for QueuedWrite { command, bytes, condition } in std::mem::take(&mut self.proposals.writes) {
+        for QueuedWrite { command, bytes, condition, id } in std::mem::take(&mut self.proposals.writes) {
             let WriteCommand { header, write, callback } = command;
             // The role or the epoch may have changed while the write was queued.
             if let Err(refusal) = self.check_write_header(&header) {
@@ -89,14 +90,17 @@ impl<E: Engine> Peer<E> {
                 // Its result depends on the preceding writes, so it needs an entry of its own.
                 (swap @ Write::CompareAndSwap(_), _) => {
                     self.propose_batch(std::mem::take(&mut batch));
-                    self.propose(swap, vec![callback]);
+                    let mut ids = WriteIds::default();
+                    ids.push(id, 1);
+                    hooks::around_propose(self, swap, ids, vec![callback]);
                     continue;
                 }
             };
             if batch.bytes + bytes > self.context.config.max_joined_bytes {
                 self.propose_batch(std::mem::take(&mut batch));
             }
-            batch.bytes += bytes;
+            batch.bytes += bytes + id.map_or(0, |id| size_of_val(&id));
+            batch.ids.push(id, changes.len());
             match batch.changes.is_empty() {
                 true => batch.changes = changes,
                 false => batch.changes.extend(changes),
@@ -115,7 +119,8 @@ impl<E: Engine> Peer<E> {
         }
         let last = self.node.raft.last_index();
         let replaced = hooks::before_batch(self, &batch.changes);
-        self.propose(Write::Changes(batch.changes), batch.callbacks);
+        // For writes without ids, the hook only calls `propose`.
+        hooks::around_propose(self, Write::Changes(batch.changes), batch.ids, batch.callbacks);
         if self.node.raft.last_index() > last {
             hooks::after_batch(self, &replaced);
         }

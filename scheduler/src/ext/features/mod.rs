@@ -154,10 +154,9 @@ impl<E: Engine> Cluster<E> {
     /// Rejects a store that could misread the cluster's data.
     pub(crate) fn check_store_format(&self, store_id: u64) -> Result<()> {
         let found = self.store_format(store_id);
-        let (needed, has) = if self.may_have_had_sixth(Some(store_id)) {
-            (format::SIXTH, "may have had")
-        } else {
-            (self.ext.features.format, "has")
+        let (needed, has) = match self.format_before_recovery(Some(store_id)) {
+            Some(format) => (format, "may have had"),
+            None => (self.ext.features.format, "has"),
         };
         match found < needed {
             true => Err(Error::invalid(format!(
@@ -168,18 +167,19 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
-    /// A scheduler recovery proves at most the fourth format. While every store that has been heard since supports the
-    /// sixth, the cluster may have had it, so a store without replicas must support it too.
-    fn may_have_had_sixth(&self, joining: Option<u64>) -> bool {
+    /// A scheduler recovery proves at most the fourth format. While every store that has been heard since supports a
+    /// later one, the cluster may have had it, so a store without replicas must support it too.
+    fn format_before_recovery(&self, joining: Option<u64>) -> Option<u32> {
         let is_heard = |id: &u64| {
             self.stores.get(*id).is_ok_and(|store| store.meta.start_timestamp != 0 || store.last_heartbeat_ms.is_some())
         };
         let (heard, silent): (Vec<u64>, Vec<u64>) = self.regions.stores().into_iter().partition(is_heard);
-        let is_older = |id: &u64| self.store_format(*id) < format::SIXTH;
-        self.ext.features.format == format::FOURTH
+        let supported = heard.iter().map(|id| self.store_format(*id)).fold(format::CURRENT, u32::min);
+        let is_possible = self.ext.features.format == format::FOURTH
             && joining.is_none_or(|id| !silent.contains(&id))
-            && silent.iter().any(is_older)
-            && !heard.iter().any(is_older)
+            && silent.iter().any(|id| self.store_format(*id) < format::SIXTH)
+            && supported >= format::SIXTH;
+        is_possible.then_some(supported)
     }
 
     /// The oversized regions that wait for exact splits to be allowed, and what would allow them.
@@ -223,7 +223,7 @@ impl<E: Engine> Cluster<E> {
         let has_started = self.stores.iter().any(|store| store.meta.start_timestamp != 0);
         self.ext.features.format < format::CURRENT
             && (has_started || self.live_reports().next().is_some())
-            && !self.may_have_had_sixth(None)
+            && self.format_before_recovery(None) != Some(format::CURRENT)
     }
 
     /// The pairs of stores of which the first receives no Raft messages from the second, although that one runs.

@@ -50,7 +50,7 @@ fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::CURRENT, true));
     assert!(!problems(&cluster).contains("upgrade"));
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 1, but the cluster has format 6"), "{error}");
+    assert!(error.contains("store 4 supports data format 1, but the cluster has format 7"), "{error}");
     cluster.report_store(report(4)).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
 }
@@ -106,14 +106,14 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::SECOND, true));
     cluster.require_format(format::SECOND, "keyspaces").unwrap();
     let error = cluster.require_format(format::CURRENT, "merges").unwrap_err().to_string();
-    assert!(error.contains("need data format 6, but the cluster has format 2; upgrade or remove store 3"), "{error}");
+    assert!(error.contains("need data format 7, but the cluster has format 2; upgrade or remove store 3"), "{error}");
     assert!(problems(&cluster).contains("incomplete: region merges are off"));
 
     cluster.report_store(report(3)).unwrap();
     cluster.require_format(format::CURRENT, "merges").unwrap();
     cluster.report_store(second(4)).unwrap();
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 2, but the cluster has format 6"), "{error}");
+    assert!(error.contains("store 4 supports data format 2, but the cluster has format 7"), "{error}");
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! The generator's rules for declarations that extend a released message or enum; see `extpb.proto`.
 //!
-//! Invariant: a type and all its extensions use each number at most once.
+//! Invariant: a type and all its extensions use each number at most once, except to extend a nested message.
 
 use std::collections::BTreeMap;
 
-use protox::prost_reflect::{DescriptorPool, FileDescriptor};
+use protox::prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
 
 use crate::error::{Error, Result};
 
@@ -20,6 +20,9 @@ pub fn check_numbers(pool: &DescriptorPool) -> Result<()> {
         for base in bases {
             owners.extend(numbers(pool, &base)?.into_iter().map(|number| ((base.clone(), number), base.clone())));
             for number in numbers(pool, &name)? {
+                if extends_nested(pool, &name, &base, number) {
+                    continue;
+                }
                 if let Some(owner) = owners.insert((base.clone(), number), name.clone()) {
                     return Err(Error::Protobuf(format!("{name} and {owner} both use {number}; choose a free number")));
                 }
@@ -27,6 +30,18 @@ pub fn check_numbers(pool: &DescriptorPool) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether the field `number` of an extension extends the message in the same field of its base. A repeated field
+/// cannot be extended, because a second occurrence would be another element.
+fn extends_nested(pool: &DescriptorPool, extension: &str, base: &str, number: i64) -> bool {
+    let nested = |outer: &str| -> Option<MessageDescriptor> {
+        let field = pool.get_message_by_name(outer)?.get_field(number.try_into().ok()?)?;
+        field.kind().as_message().filter(|_| !field.is_list() && !field.is_map()).cloned()
+    };
+    nested(extension).zip(nested(base)).is_some_and(|(extension, base)| {
+        bases(&extension.parent_file(), extension.path()).iter().any(|name| name == base.full_name())
+    })
 }
 
 /// The types that the comment line "Extends A, B." above a declaration names.
@@ -68,6 +83,16 @@ mod tests {
         let mut compiler = protox::Compiler::new([directory.path()]).unwrap();
         let pool = compiler.include_source_info(true).open_file("p.proto").unwrap().descriptor_pool();
         check_numbers(&pool).map_or_else(|error| error.to_string(), |()| "ok".to_owned())
+    }
+
+    #[test]
+    fn a_number_is_shared_only_to_extend_a_singular_nested_message() {
+        let types = "message Outer { M one = 1; repeated M many = 2; }\n// Extends p.M.\nmessage X { bool b = 2; }\n";
+        let with = |field: &str| check(&format!("{types}// Extends p.Outer.\nmessage Y {{ {field}; }}"));
+        assert_eq!(with("X one = 1"), "ok");
+        for field in ["M one = 1", "repeated X one = 1", "X many = 2", "bool one = 1"] {
+            assert!(with(field).contains("both use"), "{field}");
+        }
     }
 
     #[test]

@@ -141,15 +141,22 @@ impl Caller {
         self.check_keyspace(keyspace::of_epoch(context.region_epoch))
     }
 
-    /// Protobuf merges repeated occurrences of a field. Each occurrence is checked, and so is therefore their merger.
     fn check_batch(&self, message: Bytes) -> Result<(), Status> {
+        visit_fields(message, |number, entry| if number == 1 { self.check_batched(entry) } else { Ok(()) })
+    }
+
+    /// Protobuf merges consecutive occurrences of a member. The first needs an allowed context, and a later one may
+    /// only leave it out or bring another allowed one.
+    fn check_batched(&self, entry: Bytes) -> Result<(), Status> {
         let lists = |commands: &[(&str, Option<u32>)], number| commands.iter().any(|(_, its)| *its == Some(number));
-        let check_member = |number, command| match number {
+        let lacks_context = |command: &Bytes| Command::decode(&command[..]).is_ok_and(|it| it.context.is_none());
+        let mut previous = None;
+        visit_fields(entry, |number, command| match previous.replace(number) {
+            Some(previous) if previous == number && lacks_context(&command) => Ok(()),
             _ if lists(REGION_COMMANDS, number) => self.check_command(command),
             _ if lists(HARMLESS_COMMANDS, number) || number == EMPTY_COMMAND => Ok(()),
             _ => Err(denied(&self.names, &format!("command {number} of BatchCommands"))),
-        };
-        visit_fields(message, |number, entry| if number == 1 { visit_fields(entry, check_member) } else { Ok(()) })
+        })
     }
 
     fn check_destroy_range(&self, message: Bytes) -> Result<(), Status> {
@@ -174,7 +181,7 @@ impl Caller {
 }
 
 /// Calls `visit` with the number and the content of each length-delimited field of a message.
-fn visit_fields(mut message: Bytes, visit: impl Fn(u32, Bytes) -> Result<(), Status>) -> Result<(), Status> {
+fn visit_fields(mut message: Bytes, mut visit: impl FnMut(u32, Bytes) -> Result<(), Status>) -> Result<(), Status> {
     while !message.is_empty() {
         let (number, wire_type) = encoding::decode_key(&mut message).map_err(malformed)?;
         if wire_type != encoding::WireType::LengthDelimited {

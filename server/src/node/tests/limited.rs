@@ -171,6 +171,17 @@ async fn a_store_denies_everything_outside_the_keyspaces() {
     }
     assert_eq!(read(call(&unlimited, GET, foreign.clone()).await.unwrap()).value, "secret");
 
+    // A write id repeats its command's member without a context, which no other member may do.
+    let own_put =
+        Cmd::RawPut(RawPutRequest { context: own.context.clone(), key: own.key.clone(), ..Default::default() });
+    let followed_by = |cmd| {
+        let entry = [own_put.clone(), cmd].map(|cmd| BatchEntry { cmd: Some(cmd) }.encode_to_vec()).concat();
+        proto::Extended { base: entry, extra: BatchCommandsRequest { request_ids: vec![1], ..Default::default() } }
+    };
+    call(&limited, BATCH, followed_by(Cmd::RawPut(Default::default()))).await.unwrap();
+    assert_denied(call(&limited, BATCH, followed_by(Cmd::RawDelete(Default::default()))).await);
+    assert_denied(call(&limited, BATCH, followed_by(Cmd::RawPut(put))).await);
+
     // The caller's own mark on another keyspace's region passes the guard, and reveals nothing.
     let (region, region_leader) = cluster.locate(&prefixed(Mode::Txn, bank, "secret")).await;
     let forged = Context { region_epoch: own_context.region_epoch, ..region.clone() };

@@ -109,7 +109,7 @@ impl<S: AnyStorage> KvStorage for RawKeys<S> {
 
     fn scoped(&self, scope: Scope) -> Self {
         match scope {
-            Scope::Batch => Self(self.0.scoped(scope)),
+            Scope::Batch | Scope::Write(_) => Self(self.0.scoped(scope)),
             Scope::Flashback(_) => self.clone(),
         }
     }

@@ -52,6 +52,7 @@ pub struct Letter {
     run: Rc<dyn Fn(Service) -> Work>,
     /// Lets the sender count the copies that are still in flight.
     pub(super) token: Option<Arc<()>>,
+    pub(super) is_duplicated: Rc<Cell<bool>>,
 }
 
 impl Letter {
@@ -83,7 +84,7 @@ impl Letter {
             let work = work(service);
             Box::pin(async move { Box::new(work.await) as Reply })
         };
-        Self { name, region, run: Rc::new(run), token: None }
+        Self { name, region, run: Rc::new(run), token: None, is_duplicated: Rc::default() }
     }
 
     /// Asks for changes.
@@ -92,7 +93,7 @@ impl Letter {
             let fetch = fetch.clone();
             Box::pin(async move { Box::new(service.changes.fetch(fetch, &service.commands).await) as Reply })
         };
-        Self { name: "Fetch", region: 0, run: Rc::new(run), token: None }
+        Self { name: "Fetch", region: 0, run: Rc::new(run), token: None, is_duplicated: Rc::default() }
     }
 
     /// A store does what it says.

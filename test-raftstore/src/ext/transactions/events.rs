@@ -148,7 +148,9 @@ impl Simulation {
                 self.ext.transactions.calls.insert(call, reply);
                 let fields = vec![("client", client.into()), ("call", call.into()), ("what", letter.name.into())];
                 self.note("txn call", store, letter.region, fields);
-                for delay in self.draw_arrivals() {
+                let arrivals = self.draw_arrivals();
+                letter.is_duplicated.set(arrivals.len() > 1);
+                for delay in arrivals {
                     let letter = letter.clone();
                     self.push_transaction(delay, TransactionEvent::Arrive { call, store, letter });
                 }

@@ -43,7 +43,8 @@ impl AppliedStates {
         let snapshot = kv.snapshot();
         let state = snapshot.get(Cf::Raft, &keys::apply_state(region.id)).ok().flatten();
         let Some(state) = state.and_then(|value| RaftApplyState::decode(value).ok()) else { return Ok(None) };
-        let sum = summarize(&snapshot, region);
+        let mut sum = summarize(&snapshot, region);
+        sum.digest ^= digest_of_sessions(&snapshot, region.id);
         let now = AppliedState { sum, store };
         let first = *self.first.entry((region.id, state.applied_index)).or_insert(now);
         if first.sum.digest == sum.digest {
@@ -59,6 +60,20 @@ impl AppliedStates {
     pub fn size(&self, region: u64, index: u64) -> Option<(u64, u64)> {
         self.first.get(&(region, index)).map(|state| (state.sum.bytes, state.sum.keys))
     }
+}
+
+/// The write sessions are replicated state too; see [`keys`].
+fn digest_of_sessions(reader: &impl Reader, region_id: u64) -> u64 {
+    let [start, end] = [region_id, region_id.saturating_add(1)].map(|id| [&[0x08][..], &id.to_be_bytes()].concat());
+    let Ok(mut cursor) = reader.cursor(Cf::Raft, Some(&start), Some(&end)) else { return 0 };
+    let mut hasher = FxHasher::default();
+    cursor.seek_to_first();
+    while cursor.valid() {
+        hasher.write(cursor.key());
+        hasher.write(cursor.value());
+        cursor.next();
+    }
+    hasher.finish()
 }
 
 /// What the data of a region comes to.

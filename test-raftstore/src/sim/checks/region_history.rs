@@ -259,7 +259,7 @@ fn key_of(request: &Request) -> Option<&[u8]> {
 fn value_of(request: &Request) -> Option<(&str, &Bytes, &Bytes)> {
     let put = request.put.as_ref().map(|put| (&put.cf[..], &put.key, &put.value));
     let written = put.or_else(|| request.compare_and_swap.as_ref().map(|swap| (&swap.cf[..], &swap.key, &swap.value)));
-    // The own client repeats a write that got no response, so its values are not unique.
+    // The own client resends writes, which the log then holds twice. Its own history shows if both are applied.
     written.filter(|(_, key, _)| !hooks::is_private_key(key))
 }
 

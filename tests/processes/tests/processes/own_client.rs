@@ -1,6 +1,8 @@
 //! The project's own client: raw commands and transactions over several regions, also while these split, move, and lose their stores.
 
+mod bad_network;
 mod commits;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -16,13 +18,23 @@ use slog::{Discard, Logger, o};
 use test_cluster::ctl::run;
 use test_cluster::rpc::Located;
 use test_cluster::wait::wait_until;
-use test_cluster::{Cluster, TIMEOUT, process};
+use test_cluster::{Cluster, Options, TIMEOUT, process};
 
 /// For tests that `make test` does not run, which check that a fault ends within the client's default timeout.
 #[expect(clippy::disallowed_methods, reason = "the default is under test")]
 pub(crate) async fn connect_with_defaults(cluster: &Cluster) -> Client {
     let addresses = cluster.scheduler_addrs();
     Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
+}
+
+fn one_store() -> Options {
+    Options::default().stores(1).scheduler_args(["--manual", "--max-replicas", "1"].map(str::to_owned).to_vec())
+}
+
+/// How many of these commands the first store has finished.
+async fn served(cluster: &Cluster, command: &str) -> u64 {
+    let name = format!("tinykv_command_duration_seconds_count{{command=\"{command}\"}}");
+    cluster.metric(0, &name).await.unwrap_or_default() as u64
 }
 
 fn key(number: usize) -> Bytes {

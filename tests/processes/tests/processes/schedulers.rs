@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use client::SchedulerClient;
+use client::{Mode, SchedulerClient};
+use proto::etcdserverpb::{MemberListRequest, cluster_client::ClusterClient};
 use slog::{Discard, Logger, o};
-use test_cluster::wait::wait_until;
-use test_cluster::{Cluster, Options, TIMEOUT};
+use test_cluster::wait::{wait_true, wait_until};
+use test_cluster::{Cluster, Options, TIMEOUT, clients};
 use tikv_client::{RawClient, TransactionClient};
 
 const ROUNDS: usize = 5;
@@ -106,4 +107,37 @@ async fn transactions_go_on_when_the_leading_scheduler_is_killed() {
     let client: RawClient = cluster.raw_client_with_defaults().await;
     client.put("after".to_owned(), "all").await.expect("put");
     cluster.wait_serving(TIMEOUT).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
+async fn stores_and_clients_follow_schedulers_that_join_later() {
+    let mut cluster = Cluster::prepare(Options::default().schedulers(3).configured_schedulers(1));
+    cluster.start_scheduler_number(0).await;
+    (0..3).for_each(|store| cluster.start_store(store));
+    let addresses = cluster.scheduler_addrs();
+    let client = clients::own(addresses[..1].to_vec()).await;
+    let commit = async || client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put("k", "v"))).await;
+    commit().await.unwrap();
+
+    cluster.start_scheduler_number(1).await;
+    cluster.start_scheduler_number(2).await;
+    wait_until("three voters", TIMEOUT, || async {
+        let mut group = ClusterClient::connect(format!("http://{}", addresses[0])).await.unwrap();
+        let listed = group.member_list(MemberListRequest::default()).await.map_err(|status| status.to_string())?;
+        let voters = listed.get_ref().members.iter().filter(|member| !member.is_learner).count();
+        if voters == 3 { Ok(()) } else { Err(format!("{voters} voters")) }
+    })
+    .await;
+    wait_true("the client and the stores to learn of them", TIMEOUT, || {
+        let saved = |store| std::fs::read_to_string(cluster.data_dir(store).join("SCHEDULERS")).unwrap_or_default();
+        client.scheduler().addresses().len() == 3 && (0..3).all(|store| saved(store).contains(&addresses[2]))
+    })
+    .await;
+    cluster.kill_scheduler_number(0);
+    commit().await.unwrap();
+
+    (0..3).for_each(|store| cluster.kill_store(store));
+    (0..3).for_each(|store| cluster.start_store(store));
+    commit().await.unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use test_cluster::{Cluster, Options};
+use test_cluster::{Cluster, Member, Options};
 
 async fn write_and_read(bytes_per_second: u32, delay: Duration, size: usize) {
     let cluster = Cluster::start_with_proxies(Options::default()).await;
@@ -10,9 +10,17 @@ async fn write_and_read(bytes_per_second: u32, delay: Duration, size: usize) {
     // All of them, or the client would go through another store.
     (0..3).for_each(|store| cluster.slow_down_store(store, bytes_per_second, delay));
     let (raw, value) = (cluster.client().await.raw(), vec![7; size]);
-    // A swap is never resent, so it fails if its connection is taken for dead even once. It comes first, because
-    // another call's retry would lengthen the timeouts.
+    // A further connection shows that one was taken for dead. Only the first call tells, because a retry
+    // lengthens the timeouts.
+    let connections = || (0..3).map(|store| cluster.proxy(Member::Store(store)).connections()).collect::<Vec<_>>();
+    let before = connections();
     assert!(raw.compare_and_swap("other", None, value.clone()).await.expect("swap").is_done);
+    // One for the stream of batches, and one for the swap.
+    assert!(
+        connections().iter().zip(&before).all(|(now, then)| now - then <= 2),
+        "{:?} after {before:?}",
+        connections()
+    );
     raw.put("key", value.clone()).await.expect("put");
     assert!(raw.get("key").await.expect("get").is_some_and(|read| read == value), "the value differs");
 }

@@ -93,6 +93,7 @@ impl<E: Engine> Caller<E> {
             | ("/pdpb.PD", "GetMembers" | "GetClusterInfo" | "IsBootstrapped" | "GetStore" | "GetAllStores")
             | ("/pdpb.PD", "Tso" | "GetMinTS")
             | ("/healthpb.Clocks", "GetTime")
+            | ("/featurepb.Features", "GetFeatures")
             | ("/etcdserverpb.Cluster", "MemberList")
             | ("/resource_manager.ResourceManager", "AcquireTokenBuckets") => Checks::none(),
 

@@ -27,12 +27,9 @@ pub(super) async fn expire(client: &mut Client) {
     let (keys, raw) =
         (private_keys(client.process.client, client.round), RawClient::new(client.process.sender.clone()));
     let _call = client.begin_call(&keys);
-    let (began, unanswered) = (client.world().now().as_secs(), client.world().unanswered());
+    let began = client.world().now().as_secs();
     for key in &keys[..2] {
-        // A request without a response may take effect at any later time.
-        if raw.put_with_ttl(key.clone(), "mortal", TTL_SECONDS).await.is_err()
-            || client.world().unanswered() > unanswered
-        {
+        if raw.put_with_ttl(key.clone(), "mortal", TTL_SECONDS).await.is_err() {
             return client.process.restart();
         }
     }

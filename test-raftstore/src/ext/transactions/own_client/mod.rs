@@ -7,7 +7,7 @@
 //! | `process.rs` | starts a client, cancels its calls, kills it | |
 //! | `bank.rs` | moves money, beside the official clients | those of the workload |
 //! | `program.rs` | calls the transactional API in any order | C-OWN, C-SCAN, C-INSERT, and snapshot isolation |
-//! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | C-RAW |
+//! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | LINEARIZABLE |
 //! | `collector.rs` | resolves locks and collects garbage | G-LOCKS, G-SAFE-POINT |
 //! | `archive.rs` | flashes back and destroys keys of its own | M-FLASHBACK, M-DESTROY |
 //! | `bulk.rs` | copies all data and loads keys of its own, as backup and restore do | B-COPY, B-LOAD |

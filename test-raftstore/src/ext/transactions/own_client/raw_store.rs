@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
 use proto::errorpb;
+use proto::extpb::WriteId;
 use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -24,8 +25,15 @@ macro_rules! respond {
 }
 
 /// Serves a raw request. `now` is the Unix time in seconds.
-pub(super) async fn serve<S: AnyStorage>(storage: S, ctx: &Context, request: Outgoing, now: u64) -> Incoming {
+pub(super) async fn serve<S: AnyStorage>(
+    storage: S,
+    ctx: &Context,
+    request: Outgoing,
+    id: Option<WriteId>,
+    now: u64,
+) -> Incoming {
     let raw = RawStore::new(RawKeys::new(storage), Limits::default(), Arc::new(move || now));
+    let raw = id.map(|id| raw.for_write(id)).unwrap_or(raw);
     let request = match request {
         Outgoing::Batched(request) => request,
         Outgoing::Swap(swap) => {

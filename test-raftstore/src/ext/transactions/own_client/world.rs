@@ -17,6 +17,7 @@ use client_core::call::{Incoming, Outgoing};
 use client_core::maintenance::SafePoints;
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
 use futures_channel::oneshot;
+use proto::extpb::WriteId;
 use proto::kvrpcpb::{Context, ScanRequest, ScanResponse};
 use proto::pdpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
@@ -41,9 +42,9 @@ pub(crate) struct World {
     scheduler: Arc<SimScheduler>,
     /// Virtual microseconds.
     clock: Arc<AtomicU64>,
+    clock_speed: u32,
     random: AtomicU64,
     is_dead: Arc<AtomicBool>,
-    unanswered: AtomicU64,
     in_flight: Arc<()>,
 }
 
@@ -61,16 +62,17 @@ impl World {
         clock: &Arc<AtomicU64>,
         random: u64,
     ) -> Self {
+        let clock_speed = if random.is_multiple_of(2) { 1 } else { 10_000 };
         let (desk, random) = (SendWrapper::new(desk.clone()), AtomicU64::new(random));
-        let (is_dead, unanswered, in_flight) = Default::default();
+        let (is_dead, in_flight) = Default::default();
         Self {
             client,
             desk,
             scheduler: scheduler.clone(),
             clock: clock.clone(),
+            clock_speed,
             random,
             is_dead,
-            unanswered,
             in_flight,
         }
     }
@@ -79,11 +81,6 @@ impl World {
     pub(super) fn restart(&self) -> Self {
         self.is_dead.store(true, Ordering::Relaxed);
         Self::new(self.client, &self.desk, &self.scheduler, &self.clock, self.random())
-    }
-
-    /// The number of requests that got no response, or an undetermined one.
-    pub(crate) fn unanswered(&self) -> u64 {
-        self.unanswered.load(Ordering::Relaxed)
     }
 
     /// Whether a copy of a request is still in the network, or a store works on one.
@@ -113,15 +110,23 @@ impl World {
         async move { answer.await.ok() }
     }
 
-    /// Sends a letter whose reply is an `A`, and wraps that as a response.
-    fn ask<A: 'static>(&self, store: u64, letter: Letter, wrap: fn(A) -> Incoming) -> Pending {
+    /// Sends a letter whose reply is an `A`, and wraps that as a response. The network may duplicate the letter, which a
+    /// connection never does. A transient error of one copy then says nothing about the other, so it counts as lost.
+    fn ask<A: Answer + Clone>(&self, store: u64, letter: Letter, wrap: fn(A) -> Incoming) -> Pending {
+        let is_duplicated = letter.is_duplicated.clone();
         let reply = self.post(store, letter);
-        Box::pin(async move { reply.await?.downcast::<A>().ok().map(|answer| wrap(*answer)) })
+        Box::pin(async move {
+            let answer = *reply.await?.downcast::<A>().ok()?;
+            let (is_rejected, response) = (answer.clone().take_region_error().is_some(), wrap(answer));
+            let is_blocked = matches!(&response, Incoming::Batched(Response::Prewrite(prewrite))
+                if prewrite.errors.iter().any(|error| error.locked.is_some()));
+            (!(is_duplicated.get() && (is_rejected || is_blocked))).then_some(response)
+        })
     }
 
     /// Sends a raw request. Raw writes are not idempotent, and a connection does not duplicate a request, so only the
     /// first copy that arrives is served.
-    fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing) -> Pending {
+    fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing, id: Option<WriteId>) -> Pending {
         let (region, request) = (ctx.region_id, Cell::new(Some((ctx, request))));
         // Without an expiry job, the clock stands still.
         let clock = self.desk.is_combined.then(|| self.clock.clone());
@@ -130,20 +135,11 @@ impl World {
             let request = request.take();
             async move {
                 let (ctx, request) = request?;
-                Some(raw_store::serve(service.commands.storage().clone(), &ctx, request, now).await)
+                Some(raw_store::serve(service.commands.storage().clone(), &ctx, request, id, now).await)
             }
         };
         let reply = self.post(store, Letter::for_work("RawRequest", region, serve));
         Box::pin(async move { *reply.await?.downcast::<Option<Incoming>>().ok()? })
-    }
-}
-
-/// Counts a request with an unknown outcome when it is dropped, as it is if the client stops waiting.
-struct Doubt<'a>(&'a AtomicU64);
-
-impl Drop for Doubt<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -192,12 +188,12 @@ fn shorten_lock_ttl(request: &mut Outgoing) {
 }
 
 macro_rules! ask {
-    ($world:ident, $store:ident, $ctx:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
+    ($world:ident, $store:ident, $ctx:ident, $id:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
         match $command {
             $($(Outgoing::Batched(Request::$name(request)) => {
                 $world.ask($store, $letter($ctx, request), |answer| Incoming::Batched(Response::$name(answer)))
             })+)+
-            raw => $world.ask_raw($store, $ctx, raw),
+            raw => $world.ask_raw($store, $ctx, raw, $id),
         }
     };
 }
@@ -229,22 +225,22 @@ impl Cluster for World {
         waits(answer).await.map_err(Unreachable::unsent)
     }
 
+    /// Half of the clients have clocks on which a session expires within 100 ms, so that regions evict sessions.
+    async fn session_time(&self) -> Result<Option<Duration>, Unreachable> {
+        Ok(Some(self.now() * self.clock_speed))
+    }
+
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
-        let ctx = call.take_context();
+        let (ctx, id) = (call.take_context(), call.write_id());
         let mut request = decline_some_loads(call.into_outgoing());
         if self.desk.is_combined {
             shorten_lock_ttl(&mut request);
         }
-        let answer = waits(ask!(self, store, ctx, request;
+        let answer = waits(ask!(self, store, ctx, id, request;
             command: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
                 TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
             chore: PrepareFlashbackToVersion, FlashbackToVersion));
-        let doubt = Doubt(&self.unanswered);
         let answer = answer.await.ok_or_else(lost)?;
-        let error = C::Answer::from_incoming(answer.clone()).and_then(|mut copy| copy.take_region_error());
-        if error.is_none_or(|error| error.undetermined_result.is_none()) {
-            std::mem::forget(doubt);
-        }
         Ok(C::Answer::from_incoming(answer).expect("invariant: a command has one kind of answer"))
     }
 

@@ -1,0 +1,97 @@
+//! Recognises the success of an administrative request whose response was lost, from the state that it has left.
+//!
+//! Stateless, so it also works across a scheduler failover. Invariant: each function returns a response only if the
+//! request's goal is reached or under way.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proto::keyspacepb::LoadKeyspaceResponse;
+use proto::memberpb::RemoveResponse;
+use proto::metapb::{Region, StoreState};
+use proto::operatorpb::{
+    AddOperatorRequest, AddOperatorResponse, KeepStoreResponse, OperatorKind, RemoveStoreResponse,
+};
+use proto::pdpb::OperatorStatus;
+
+use crate::error::Result;
+use crate::scheduler_client::SchedulerClient;
+
+const REGIONS_PER_PAGE: u32 = 256;
+
+fn has_peer_on(region: &Region, store_id: u64) -> bool {
+    region.peers.iter().any(|peer| peer.store_id == store_id)
+}
+
+impl SchedulerClient {
+    pub(crate) async fn operator_added(&self, request: &AddOperatorRequest) -> Result<Option<AddOperatorResponse>> {
+        let (from, to) = (request.store_id, request.to_store_id);
+        let description = match request.kind() {
+            OperatorKind::RemovePeer => format!("remove the peer on store {from}"),
+            OperatorKind::MovePeer => format!("move the peer on store {from} to store {to}"),
+            _ => return Ok(None),
+        };
+        let Some(region) = self.get_region_by_id(request.region_id).await?.and_then(|known| known.region) else {
+            return Ok(None);
+        };
+        let is_done =
+            !has_peer_on(&region, from) && (request.kind() == OperatorKind::RemovePeer || has_peer_on(&region, to));
+        let is_added = is_done || self.has_operator(region.id, &description).await?;
+        Ok(is_added.then_some(AddOperatorResponse { header: None, description }))
+    }
+
+    pub(crate) async fn merged(&self, source_id: u64, target_id: u64) -> Result<Option<AddOperatorResponse>> {
+        let description = format!("merge into region {target_id}");
+        Ok(self
+            .has_operator(source_id, &description)
+            .await?
+            .then_some(AddOperatorResponse { header: None, description }))
+    }
+
+    /// Whether the region's latest operator with this description runs or has succeeded.
+    async fn has_operator(&self, region_id: u64, description: &str) -> Result<bool> {
+        let operators = self.list_operators().await?;
+        let latest = operators.iter().find(|it| it.region_id == region_id && it.description == description);
+        Ok(latest.is_some_and(|it| matches!(it.status(), OperatorStatus::Running | OperatorStatus::Success)))
+    }
+
+    pub(crate) async fn store_removed(&self, store_id: u64) -> Result<Option<RemoveStoreResponse>> {
+        if self.get_store(store_id).await?.state() != StoreState::Tombstone {
+            return Ok(None);
+        }
+        let (mut response, mut start) = (RemoveStoreResponse::default(), Bytes::new());
+        loop {
+            let page = self.scan_regions(&std::mem::take(&mut start), b"", REGIONS_PER_PAGE).await?;
+            for region in page.into_iter().filter_map(|known| known.region) {
+                response.regions += u64::from(has_peer_on(&region, store_id));
+                start = region.end_key;
+            }
+            if start.is_empty() {
+                return Ok(Some(response));
+            }
+        }
+    }
+
+    pub(crate) async fn store_kept(&self, store_id: u64) -> Result<Option<KeepStoreResponse>> {
+        Ok((self.get_store(store_id).await?.state() == StoreState::Up).then(Default::default))
+    }
+
+    pub(crate) async fn scheduler_removed(&self, member_id: u64) -> Result<Option<RemoveResponse>> {
+        Ok(self.get_members().await?.0.iter().all(|member| member.member_id != member_id).then(Default::default))
+    }
+
+    /// It lists the keyspaces, because loading `DEFAULT` would create it.
+    pub(crate) async fn keyspace_exists(
+        &self,
+        name: &str,
+        config: BTreeMap<String, String>,
+        id: Option<u32>,
+    ) -> Result<Option<LoadKeyspaceResponse>> {
+        let found = self.keyspaces().await?.into_iter().find(|keyspace| {
+            keyspace.name == name
+                && id.is_none_or(|id| id == keyspace.id)
+                && config.iter().all(|(key, value)| keyspace.config.get(key) == Some(value))
+        });
+        Ok(found.map(|keyspace| LoadKeyspaceResponse { header: None, keyspace: Some(keyspace) }))
+    }
+}

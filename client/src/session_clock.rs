@@ -1,0 +1,74 @@
+//! Learns whether the cluster has write sessions, and the time with which to stamp them.
+//!
+//! Owner: shared by a client and its clones. Invariant: only a client that has never reached the scheduler waits for
+//! it, so raw writes continue while the scheduler is down.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use proto::format;
+use tokio::sync::OnceCell;
+use tonic::Code;
+
+use crate::BoxFuture;
+use crate::error::{Error, Result};
+use crate::scheduler_client::SchedulerClient;
+
+/// How soon a client notices the end of an upgrade.
+const FORMAT_CHECK: Duration = Duration::from_secs(2);
+/// How soon it then notices a correction of the cluster time.
+const TIME_CHECK: Duration = Duration::from_secs(60);
+
+struct Reading {
+    /// The cluster time at `taken_at`; `None` if the cluster has no sessions.
+    time: Option<Duration>,
+    taken_at: Instant,
+}
+
+impl Reading {
+    fn take(scheduler: &SchedulerClient) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let time = match tokio::try_join!(scheduler.get_features(), scheduler.cluster_time()) {
+                Ok((features, time)) => (features.format >= format::WRITE_SESSIONS).then_some(time),
+                // Earlier releases show the features only to operators.
+                Err(Error::Status { code: Code::PermissionDenied, .. }) => None,
+                Err(error) => return Err(error),
+            };
+            Ok(Self { time, taken_at: Instant::now() })
+        })
+    }
+}
+
+fn lock(reading: &Mutex<Reading>) -> MutexGuard<'_, Reading> {
+    reading.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Default)]
+pub(crate) struct SessionClock(OnceCell<Arc<Mutex<Reading>>>);
+
+impl SessionClock {
+    /// The cluster time, if the cluster has sessions.
+    pub(crate) async fn time(&self, scheduler: &SchedulerClient) -> Result<Option<Duration>> {
+        let first = || async {
+            let reading = Arc::new(Mutex::new(Reading::take(scheduler).await?));
+            tokio::spawn(refresh(Arc::downgrade(&reading), scheduler.clone()));
+            Ok::<_, Error>(reading)
+        };
+        let reading = lock(self.0.get_or_try_init(first).await?);
+        Ok(reading.time.map(|time| time + reading.taken_at.elapsed()))
+    }
+}
+
+/// Runs until the clock is dropped.
+async fn refresh(reading: Weak<Mutex<Reading>>, scheduler: SchedulerClient) {
+    let is_due = |reading: &Reading| reading.time.is_none() || reading.taken_at.elapsed() >= TIME_CHECK;
+    loop {
+        tokio::time::sleep(FORMAT_CHECK).await;
+        let Some(reading) = reading.upgrade() else { return };
+        if is_due(&lock(&reading))
+            && let Ok(next) = Reading::take(&scheduler).await
+        {
+            *lock(&reading) = next;
+        }
+    }
+}
