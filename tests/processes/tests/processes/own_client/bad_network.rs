@@ -65,8 +65,8 @@ async fn a_write_that_was_never_sent_is_not_undetermined() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn writes_that_exhaust_the_request_quota_are_retried() {
-    let cluster = Cluster::start_with(one_store().store_config("server.request-memory = \"6MiB\"")).await;
-    let (raw, value) = (cluster.client().await.raw(), bytes::Bytes::from(vec![7; 2 << 20]));
+    let cluster = Cluster::start_with(one_store().store_config("server.request-memory = \"32MiB\"")).await;
+    let (raw, value) = (cluster.client().await.raw(), bytes::Bytes::from(vec![7; 7 << 20]));
     try_join_all((0..8).map(|key| raw.put(key.to_string(), value.clone()))).await.unwrap();
     assert!(cluster.counter(0, "requests_rejected").await > 0, "the writes must exceed the quota");
 }
@@ -96,9 +96,10 @@ async fn administrative_calls_whose_responses_are_lost_succeed() {
         cluster.proxy(Member::Scheduler(leader)).hold(Direction::Responses);
         client.scheduler()
     };
-    let regions = cluster.regions().await;
-    retry("the merge to start", || lossy().merge_regions(regions[0].0.id, regions[1].0.id)).await;
-    retry("one region", || async { if cluster.regions().await.len() == 1 { Ok(()) } else { Err("not yet") } }).await;
+    let split = SplitRegionRequest { split_keys: vec!["m".into()], ..Default::default() };
+    let parts = client.split_region(b"", &split).await.unwrap();
+    retry("the merge to start", || lossy().merge_regions(parts[0].id, parts[1].id)).await;
+    retry("the merge", || async { if cluster.regions().await.len() == 2 { Ok(()) } else { Err("not yet") } }).await;
 
     let region = cluster.locate(b"").await.region;
     let stores = client.scheduler().get_all_stores().await.unwrap();
@@ -114,9 +115,17 @@ async fn administrative_calls_whose_responses_are_lost_succeed() {
     .await;
     client.scheduler().add_operator(request.clone()).await.unwrap_err();
 
+    let reserved = AddOperatorRequest { region_id: cluster.regions().await[1].0.id, ..request.clone() };
+    client.scheduler().add_operator(reserved).await.unwrap();
+    retry("an empty store", || async {
+        let mut peers = cluster.regions().await.into_iter().flat_map(|(region, _)| region.peers);
+        if peers.all(|peer| peer.store_id != store_id) { Ok(()) } else { Err("not yet") }
+    })
+    .await;
+
     client.scheduler().remove_store(spare, false, false).await.unwrap();
     lossy().keep_store(spare).await.unwrap();
-    assert_eq!(lossy().remove_store(store_id, false, false).await.unwrap(), 0);
+    assert_eq!(retry("the empty store to report", || lossy().remove_store(store_id, false, false)).await, 0);
 
     assert_eq!(lossy().create_keyspace("shop", Default::default(), None).await.unwrap().name, "shop");
 
