@@ -80,10 +80,13 @@ struct Done {
 /// A message of responses, and their memory.
 type Packed = Result<(Responses, Vec<Arc<AnswerRoom>>), Status>;
 
+/// A runner, and the channel for its responses.
+type Unspawned<S, Q> = (Box<Runner<S, Q>>, mpsc::Sender<Packed>);
+
 /// The answers of one `BatchCommands` stream.
 pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
     /// Until the first poll spawns it.
-    runner: Option<(Box<Runner<S, Q>>, mpsc::Sender<Packed>)>,
+    runner: Option<Unspawned<S, Q>>,
     /// Dropping it cancels the commands.
     task: JoinSet<()>,
     packed: mpsc::Receiver<Packed>,
