@@ -1,4 +1,4 @@
-//! The register workload: clients read and compare-and-swap a few keys, and the history must be linearizable.
+//! The register workload: clients read and write a few keys, and the history must be linearizable.
 //!
 //! Invariant: no value is written twice, so a value names its writer.
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use sim_kit::clock::VirtualTime;
 use sim_kit::history::{Answer, History, Operation, Outcome};
 use sim_kit::linearizability;
+use sim_kit::rng::SeededRng;
 
 use crate::load::{Error, Load, MAX_GAP, Shared};
 
@@ -17,7 +18,10 @@ const CLIENTS_PER_KEY: u64 = 3;
 
 /// A client for single keys.
 pub trait Registers: Clone + Send + Sync + 'static {
-    /// Executes a get or a compare-and-swap. It must not retry a write whose outcome is undetermined.
+    /// Whether [`execute`](Self::execute) also takes puts and deletes.
+    const HAS_PLAIN_WRITES: bool = false;
+
+    /// Executes a get or a compare-and-swap. Its retries must not apply a write twice.
     fn execute(&self, operation: Operation) -> impl Future<Output = Result<Answer, Error>> + Send;
 }
 
@@ -44,8 +48,8 @@ impl Load {
                             && id % CLIENTS_PER_KEY != 0
                         {
                             let value = format!("c{id}-{round}").into();
-                            let swap = Operation::CompareAndSwap { key: key.clone(), expected, value };
-                            writes.measure(client.execute(swap)).await;
+                            let write = client.choose_write(key.clone(), expected, value, &mut rng);
+                            writes.measure(client.execute(write)).await;
                         }
                     }
                 });
@@ -61,6 +65,14 @@ struct Client<R> {
 }
 
 impl<R: Registers> Client<R> {
+    fn choose_write(&self, key: Bytes, expected: Option<Bytes>, value: Bytes, rng: &mut SeededRng) -> Operation {
+        match R::HAS_PLAIN_WRITES.then(|| rng.below(8)) {
+            Some(0) => Operation::Delete { key },
+            Some(1..=3) => Operation::Put { key, value },
+            _ => Operation::CompareAndSwap { key, expected, value },
+        }
+    }
+
     /// Executes an operation, and adds it to the history.
     async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
         let now = || VirtualTime::from_micros(self.shared.now().as_micros() as u64);

@@ -32,9 +32,13 @@ fn convert(error: CallError) -> Error {
 }
 
 impl chaos::Registers for Database {
+    const HAS_PLAIN_WRITES: bool = true;
+
     async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
         match operation {
             Operation::Get { key } => self.0.raw().get(key).await.map(Answer::Value).map_err(convert),
+            Operation::Put { key, value } => self.0.raw().put(key, value).await.map(|()| Answer::Done).map_err(convert),
+            Operation::Delete { key } => self.0.raw().delete(key).await.map(|()| Answer::Done).map_err(convert),
             Operation::CompareAndSwap { key, expected, value } => {
                 let swapped = self.0.raw().compare_and_swap(key, expected, value).await.map_err(convert)?;
                 Ok(Answer::Swapped { succeeded: swapped.is_done, previous: swapped.previous })

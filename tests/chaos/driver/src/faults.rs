@@ -13,7 +13,7 @@ use test_cluster::Member;
 use tokio::time::{Instant, sleep};
 
 use crate::testbed::{Distortion, Testbed};
-use crate::{Result, operator};
+use crate::{Result, client_faults, operator};
 
 /// Longer than the permitted gap in service, so that a cluster which merely waits for the fault's end fails.
 const FAULT_LENGTH: Duration = Duration::from_secs(24);
@@ -33,10 +33,13 @@ pub enum Kind {
     FlippedByte,
     ClockJump,
     PowerLoss,
+    PacketLoss,
+    UnreadStream,
+    FrozenClient,
 }
 
 impl Kind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::Kill,
         Self::Pause,
         Self::Partition,
@@ -46,6 +49,9 @@ impl Kind {
         Self::FlippedByte,
         Self::ClockJump,
         Self::PowerLoss,
+        Self::PacketLoss,
+        Self::UnreadStream,
+        Self::FrozenClient,
     ];
 
     pub fn name(self) -> &'static str {
@@ -59,6 +65,9 @@ impl Kind {
             Self::FlippedByte => "flipped-byte",
             Self::ClockJump => "clock-jump",
             Self::PowerLoss => "power-loss",
+            Self::PacketLoss => "packet-loss",
+            Self::UnreadStream => "unread-stream",
+            Self::FrozenClient => "frozen-client",
         }
     }
 }
@@ -90,7 +99,11 @@ pub async fn run(
             let keys = register::keys();
             Member::Store(testbed.cluster.leader_store(rng.pick(&keys).expect("a register").as_bytes()).await)
         };
-        let name = if kind == Kind::PowerLoss { "all members".to_owned() } else { victim.to_string() };
+        let name = match kind {
+            Kind::PowerLoss => "all members".to_owned(),
+            Kind::UnreadStream | Kind::FrozenClient => "a client".to_owned(),
+            _ => victim.to_string(),
+        };
         let store_id = operator::store_id(testbed, victim).await?;
         let (start, time) = (load.now(), humantime::format_rfc3339_seconds(SystemTime::now()));
         println!("{:>5} s  {time}  {}: {name}", start.as_secs(), kind.name());
@@ -154,6 +167,13 @@ impl Fault<'_> {
                 self.distort(distortion, &["clock-offset"]).await?;
             }
             Kind::PowerLoss => self.cut_power()?,
+            Kind::PacketLoss => {
+                client_faults::lose_packets(self.testbed.cluster.proxy(self.victim), &mut self.rng).await
+            }
+            Kind::UnreadStream | Kind::FrozenClient => {
+                let _stalled = client_faults::stall(&self.testbed.cluster, self.kind == Kind::FrozenClient).await?;
+                self.endure(&[]).await;
+            }
         }
         self.misdiagnosis.take().map_or(Ok(()), |error| Err(error.into()))
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chaos::{Load, SeededRng, Worker, bank, register};
-use client::{CallError, Client};
+use client::{CallError, Client, Mode};
 use test_cluster::{Cluster, Options, rpc};
 use tokio::time::sleep;
 
@@ -21,6 +21,8 @@ const TTL_SECONDS: u64 = 3600;
 const PROTECTED_AGE: Duration = Duration::from_secs(45);
 /// Merges pause at this number of regions, so that transactions keep spanning several.
 const MIN_REGIONS: usize = 8;
+/// Enough for two-phase commit with heartbeats.
+const TABLE_KEYS: usize = 2_100;
 
 /// One run of a job.
 struct Job {
@@ -37,6 +39,8 @@ pub fn start(load: &mut Load, client: &Client, testbed: &Testbed) {
     jobs.repeat("splits", 3, Job::split);
     jobs.repeat("merges", 3, Job::merge);
     jobs.repeat("bulk writes", 1, Job::write_bulk);
+    jobs.repeat("large optimistic transactions", 10, |job| job.overwrite_table(Mode::OPTIMISTIC));
+    jobs.repeat("large pessimistic transactions", 10, |job| job.overwrite_table(Mode::PESSIMISTIC));
     jobs.repeat("TTL reads", 2, Job::renew_ttls);
     jobs.repeat("snapshot reads", 1, Job::repeat_read);
     jobs.repeat("GC", 10, async |job| job.tools.ctl(&["gc", "run", "--keep", "1m"]).await.map(drop));
@@ -92,6 +96,27 @@ impl Job {
         let mut ids = [left, left + 1].map(|index| regions[index].0.id.to_string());
         self.rng.shuffle(&mut ids);
         self.tools.ctl(&["region", "merge", &ids[0], &ids[1]]).await.map(drop)
+    }
+
+    /// Gives all keys of a table one new value. Two jobs contend for it, and neither may find it mixed.
+    async fn overwrite_table(self, mode: Mode) -> Result<()> {
+        let transactions = self.client.transactions();
+        let found = transactions.transact(mode, |txn| {
+            Box::pin(async move {
+                let keys: Vec<_> = (0..TABLE_KEYS).map(|number| format!("table/{number:04}")).collect();
+                let found = txn.lock(keys.clone()).await?;
+                for key in keys {
+                    txn.put(key, txn.start_ts().to_string()).await?;
+                }
+                Ok(Vec::from_iter(found.into_values()))
+            })
+        });
+        let found = found.await?;
+        let is_whole = found.len() == TABLE_KEYS && found.iter().all(|value| *value == found[0]);
+        if !is_whole && (self.has_succeeded || !found.is_empty()) {
+            self.worker.violation("large transactions", format!("a table of {} keys has mixed values", found.len()));
+        }
+        Ok(())
     }
 
     /// Grows or empties the range after a register, so that regions split by size, and the engines write SST files.

@@ -3,6 +3,7 @@
 //! The crate `chaos` has the workloads and their checks; this driver adds all that is specific to tinykv's programs.
 //! Invariant: every process, mount and file belongs to a value on the stack, so cancelling the run cleans up.
 
+mod client_faults;
 mod database;
 mod disk;
 mod faults;
