@@ -1,7 +1,7 @@
 //! Recognises the success of an administrative request whose response was lost, from the state that it has left.
 //!
 //! Stateless, so it also works across a scheduler failover. Invariant: each function returns a response only if the
-//! request's goal is reached or under way.
+//! request's goal is reached or in progress.
 
 use std::collections::BTreeMap;
 

@@ -27,6 +27,7 @@ pub struct Proxy {
 
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Direction {
     /// From the client to the server.
     Requests,

@@ -18,7 +18,7 @@ use crate::sender::Sender;
 /// What has become of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It is under way, and expires after this time unless it sends a heartbeat.
+    /// It is in progress, and expires after this time unless it sends a heartbeat.
     Open(Duration),
     /// It is under way, and will be committed behind the asker's timestamp, if at all.
     Later,
