@@ -31,6 +31,8 @@ struct Queues {
     /// The commands that need a range. Usually empty.
     ranges: BTreeMap<u64, Range>,
     waiting: BTreeMap<u64, Waker>,
+    /// The waiters that every range concerns.
+    after_ranges: BTreeSet<u64>,
     last: u64,
 }
 
@@ -50,11 +52,19 @@ impl Queues {
     }
 
     fn is_range_free(&self, id: u64, range: &Range) -> bool {
-        let end = if range.1.is_empty() { Bound::Unbounded } else { Bound::Excluded(&range.1) };
-        let mut queues = self.wanted.range::<Bytes, _>((Bound::Included(&range.0), end));
-        queues.all(|(_, queue)| queue.front().is_none_or(|first| *first > id))
-            && self.ranges.range(..id).all(|(_, earlier)| !contains(earlier, &range.0) && !contains(range, &earlier.0))
+        self.first_in(range).all(|first| first > id)
+            && self.ranges.range(..id).all(|(_, earlier)| !overlaps(earlier, range))
     }
+
+    /// The first command of each key in `range`.
+    fn first_in(&self, range: &Range) -> impl Iterator<Item = u64> {
+        let end = if range.1.is_empty() { Bound::Unbounded } else { Bound::Excluded(&range.1) };
+        self.wanted.range::<Bytes, _>((Bound::Included(&range.0), end)).filter_map(|(_, queue)| queue.front().copied())
+    }
+}
+
+fn overlaps(one: &Range, other: &Range) -> bool {
+    contains(one, &other.0) || contains(other, &one.0)
 }
 
 /// Holds a command's latches until it is dropped.
@@ -84,6 +94,7 @@ impl Latches {
     #[cfg(not(core_only))]
     pub(crate) async fn wait_for_ranges(&self) {
         let position = self.enter(BTreeSet::new(), None);
+        self.queues().after_ranges.insert(position.id);
         poll_fn(|context| {
             let mut queues = self.queues();
             queues.waiting.insert(position.id, context.waker().clone());
@@ -129,10 +140,16 @@ impl Drop for LatchGuard {
     fn drop(&mut self) {
         let mut queues = self.latches.queues();
         queues.waiting.remove(&self.id);
-        let mut woken: BTreeSet<u64> = match queues.ranges.remove(&self.id) {
-            Some(_) => queues.waiting.keys().copied().collect(),
-            None => queues.ranges.keys().copied().collect(),
+        queues.after_ranges.remove(&self.id);
+        let (range, mut woken) = (queues.ranges.remove(&self.id), BTreeSet::new());
+        if let Some(range) = &range {
+            woken.extend(queues.first_in(range).chain(queues.after_ranges.iter().copied()));
+        }
+        let was_blocked = |later: &Range| match &range {
+            Some(range) => overlaps(range, later),
+            None => self.keys.iter().any(|key| contains(later, key)),
         };
+        woken.extend(queues.ranges.range(self.id..).filter(|(_, later)| was_blocked(later)).map(|(id, _)| *id));
         for key in &self.keys {
             let Some(queue) = queues.wanted.get_mut(key) else { continue };
             // The holder is first; any other command was cancelled while it waited.
@@ -223,5 +240,32 @@ mod tests {
         assert!(poll(pin!(latches.take(keys(&["b"]))).as_mut()).is_some());
         drop(held);
         assert!(latches.queues().wanted.is_empty() && latches.queues().waiting.is_empty());
+    }
+
+    #[cfg(not(core_only))]
+    #[test]
+    fn a_release_wakes_only_the_commands_that_it_blocked() {
+        struct Named(&'static str, Arc<Mutex<Vec<&'static str>>>);
+        impl std::task::Wake for Named {
+            fn wake(self: Arc<Self>) {
+                self.1.lock().unwrap().push(self.0);
+            }
+        }
+        let (latches, woken) = (Latches::default(), Arc::new(Mutex::new(Vec::new())));
+        let waker = |name| Waker::from(Arc::new(Named(name, woken.clone())));
+        let key = |key| latches.enter(keys(&[key]).into_iter().collect(), None);
+        let range = |start: &'static str, end: &'static str| latches.enter([].into(), Some((start.into(), end.into())));
+        let held = [key("z"), range("a", "d"), key("m"), key("x")];
+        let mut all = pin!(latches.wait_for_ranges());
+        assert!(all.as_mut().poll(&mut Context::from_waker(&waker("all"))).is_pending());
+        let waiters = [("b", key("b")), ("c..e", range("c", "e")), ("l..n", range("l", "n")), ("x", key("x"))];
+        for (name, waiter) in &waiters {
+            assert!(waiter.poll_first(&Context::from_waker(&waker(name))).is_pending());
+        }
+        let release = |guard| {
+            drop(guard);
+            std::mem::take(&mut *woken.lock().unwrap()).join(" ")
+        };
+        assert_eq!(held.map(release), ["", "all b c..e", "l..n", "x"]);
     }
 }
