@@ -98,12 +98,18 @@ impl<F, M> Mailbox<F, M> {
 
     /// Queues a message, unless the mailbox is full. Senders at the same moment may overshoot the capacity by one each.
     pub fn try_push(&self, message: M) -> Result<(), Full<M>> {
-        self.try_push_charged(message, Charge::default())
+        self.try_push_charged(message, Charge::default(), false)
     }
 
-    /// The same, and keeps `charge` while the message is queued.
-    pub(crate) fn try_push_charged<T: Into<Mail<M>>>(&self, message: T, charge: Charge) -> Result<(), Full<T>> {
-        if self.length.load(Ordering::Relaxed) >= self.capacity {
+    /// The same, and keeps `charge` while the message is queued. The reserve is a quarter on top of the capacity.
+    pub(crate) fn try_push_charged<T: Into<Mail<M>>>(
+        &self,
+        message: T,
+        charge: Charge,
+        may_use_reserve: bool,
+    ) -> Result<(), Full<T>> {
+        let reserve = if may_use_reserve { self.capacity / 4 } else { 0 };
+        if self.length.load(Ordering::Relaxed) >= self.capacity.saturating_add(reserve) {
             return Err(Full(message));
         }
         self.push_charged(message.into(), charge);

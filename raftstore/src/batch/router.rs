@@ -382,7 +382,7 @@ impl<E: Engine> Router<E> {
 
     #[cfg(core_only)]
     fn try_push<F, M, T: Into<Mail<M>>>(&self, mailbox: &Mailbox<F, M>, message: T) -> Result<(), Full<T>> {
-        mailbox.try_push_charged(message, None)
+        mailbox.try_push_charged(message, None, false)
     }
 
     fn push_raft(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, message: PeerMessage<E::Snapshot>) {
@@ -449,7 +449,7 @@ impl<E: Engine> Router<E> {
     /// Notifies the peers that get ticks that messages to a store were lost.
     pub fn unreachable(&self, store_id: u64) {
         for mailbox in self.awake().values() {
-            if mailbox.try_push(PeerMessage::Unreachable { store_id }).is_ok() {
+            if self.try_push(mailbox, PeerMessage::Unreachable { store_id }).is_ok() {
                 self.notify_by_queue(mailbox);
             }
         }

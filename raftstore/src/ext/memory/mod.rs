@@ -9,9 +9,12 @@
 //! | `applying` | committed entries that the apply workers have not written | peers take turns |
 //!
 //! Owner: the quotas are shared, and each peer has an [`Account`]. Invariants: votes and heartbeats need no quota, and
-//! whatever an append waits for is released without another store's help.
+//! whatever an append waits for is released without another store's help. Bulk writes leave a reserve for small ones, and
+//! all writes leave one for the cluster's own messages.
 
 mod quota;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::VecDeque,
@@ -26,7 +29,7 @@ use raft_core::entry_size;
 use storage::Engine;
 
 pub(crate) use self::quota::Charge;
-use self::quota::Quota;
+use self::quota::{Priority, Quota};
 use crate::{
     batch::{Full, Mail, Mailbox, Router},
     message::{ApplyWork, PeerMessage, PersistTask, StoreMessage},
@@ -111,6 +114,10 @@ impl Batches {
 /// A message or task that may carry writes or log entries.
 pub(crate) trait Payload {
     fn payload_bytes(&self) -> u64;
+
+    fn is_from_client(&self) -> bool {
+        false
+    }
 }
 
 impl Payload for [Entry] {
@@ -134,6 +141,10 @@ impl<S> Payload for PeerMessage<S> {
             _ => 0,
         }
     }
+
+    fn is_from_client(&self) -> bool {
+        matches!(self, Self::Write(_) | Self::Read(_) | Self::ReplicaRead { .. })
+    }
 }
 
 impl<M: Payload> Payload for Mail<M> {
@@ -142,6 +153,14 @@ impl<M: Payload> Payload for Mail<M> {
             Self::Message(message) => message.payload_bytes(),
             Self::ConditionalWrite(write) => write.bytes as u64,
             Self::Applied(_) | Self::Lookup(_) => 0,
+        }
+    }
+
+    fn is_from_client(&self) -> bool {
+        match self {
+            Self::Message(message) => message.is_from_client(),
+            Self::ConditionalWrite(_) => true,
+            Self::Applied(_) | Self::Lookup(_) => false,
         }
     }
 }
@@ -172,9 +191,11 @@ impl<E: Engine> Router<E> {
     where
         T: Payload + Into<Mail<M>>,
     {
-        let mut charge = Charge::default();
-        match charge.try_add(&self.meta().ext.memory.mailboxes, message.payload_bytes()) {
-            true => mailbox.try_push_charged(message, charge),
+        let (mut charge, bytes, is_from_client) =
+            (Charge::default(), message.payload_bytes(), message.is_from_client());
+        let priority = if is_from_client { Priority::of_write(bytes) } else { Priority::Cluster };
+        match charge.try_add(&self.meta().ext.memory.mailboxes, bytes, priority) {
+            true => mailbox.try_push_charged(message, charge, !is_from_client),
             false => Err(Full(message)),
         }
     }
@@ -197,13 +218,14 @@ impl<E: Engine> Router<E> {
 impl<E: Engine> Peer<E> {
     /// Whether there is memory for new entries. They stay charged until they are durable.
     pub(super) fn reserve_unpersisted(&mut self, bytes: u64) -> bool {
-        self.ext.memory.unpersisted.try_add(&self.context.meta.ext.memory.unpersisted, bytes)
+        self.ext.memory.unpersisted.try_add(&self.context.meta.ext.memory.unpersisted, bytes, Priority::Cluster)
     }
 
     pub(super) fn reserve_write(&mut self, bytes: usize) -> Result<(), Refusal> {
         let (quotas, account) = (&self.context.meta.ext.memory, &mut self.ext.memory);
-        if quotas.unpersisted.admits(account.writing.bytes)
-            && account.unproposed.try_add(&quotas.unproposed, bytes as u64)
+        let priority = Priority::of_write(bytes as u64);
+        if quotas.unpersisted.admits_as(priority, account.writing.bytes)
+            && account.unproposed.try_add(&quotas.unproposed, bytes as u64, priority)
         {
             return Ok(());
         }

@@ -8,6 +8,24 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+/// The largest write of [`Priority::Small`].
+pub(super) const SMALL_WRITE: u64 = 8 << 10;
+
+/// How many eighths of a limit an item may use on top of it.
+#[derive(Clone, Copy)]
+pub(super) enum Priority {
+    Bulk = 0,
+    /// Includes the heartbeats of transactions, which look like any other write here.
+    Small = 1,
+    Cluster = 2,
+}
+
+impl Priority {
+    pub(super) fn of_write(bytes: u64) -> Self {
+        if bytes <= SMALL_WRITE { Self::Small } else { Self::Bulk }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Quota {
     pub(super) limit: AtomicU64,
@@ -26,7 +44,13 @@ impl Quota {
     /// Whether a user that holds `held` bytes may take more. One user gets half of the quota and two get a third each,
     /// which leaves memory for the next.
     pub(super) fn admits(&self, held: u64) -> bool {
-        self.used() + held < self.limit.load(Relaxed)
+        self.admits_as(Priority::Bulk, held)
+    }
+
+    /// Like [`Quota::admits`], with the reserve of `priority`. A reserve holds a whole number of small writes.
+    pub(super) fn admits_as(&self, priority: Priority, held: u64) -> bool {
+        let limit = self.limit.load(Relaxed);
+        self.used() + held < limit.saturating_add(limit / 8 / SMALL_WRITE * SMALL_WRITE * priority as u64)
     }
 
     pub(super) fn add(&self, bytes: u64) {
@@ -58,8 +82,8 @@ impl Charge {
     }
 
     /// Adds `bytes` if the quota admits this user, and returns whether it has. Adding nothing always succeeds.
-    pub(super) fn try_add(&mut self, quota: &Arc<Quota>, bytes: u64) -> bool {
-        bytes == 0 || quota.admits(self.bytes).then(|| self.set(quota, self.bytes + bytes)).is_some()
+    pub(super) fn try_add(&mut self, quota: &Arc<Quota>, bytes: u64, priority: Priority) -> bool {
+        bytes == 0 || quota.admits_as(priority, self.bytes).then(|| self.set(quota, self.bytes + bytes)).is_some()
     }
 }
 
