@@ -48,6 +48,11 @@ impl FileBudget {
         (self.limit / 4).max((self.limit - self.limit / 4).saturating_sub(PLENTY)).try_into().unwrap_or(usize::MAX)
     }
 
+    /// Further connections, which clients cannot keep from the cluster's members.
+    pub fn reserved_connections(self) -> usize {
+        (self.limit / 16).min(512) as usize
+    }
+
     /// Connections of people and scripts that look at the process.
     pub fn onlookers(self) -> usize {
         (self.limit / 32).min(256) as usize
@@ -73,7 +78,7 @@ mod tests {
         for limit in [256, 1024, 4096, 20_000, 1 << 20, u64::MAX] {
             let budget = FileBudget { limit };
             let engines = budget.data_tables(i32::MAX) as u64 + budget.log_tables(128) as u64;
-            let taken = budget.connections() as u64 + budget.onlookers() as u64 + engines;
+            let taken = (budget.connections() + budget.reserved_connections() + budget.onlookers()) as u64 + engines;
             assert!(limit - taken >= (limit / 4).min(512), "{limit}: {budget:?} takes {taken}");
             assert!(budget.connections() >= 64 && budget.onlookers() >= 8);
         }

@@ -3,7 +3,7 @@
 //! Every connection uses a file descriptor, and a process that has none left can neither write its log nor open its SST
 //! files. Connections therefore get a share of the open file limit ([`FileBudget`]), and the rest is reserved for the
 //! engines. When a port reaches its connection limit, the oldest connection that has not sent its first bytes is
-//! closed. If there is no such connection, the new one waits.
+//! closed. If there is none, a client's connection in the [reserve](Listener::with_reserve) is, or the new one waits.
 //!
 //! A connection that sends nothing is closed after a few seconds, even below the limit. After that, gRPC's keepalive
 //! pings detect dead clients. HTTP/1 has no pings, so its connections also have a longer idle timeout.
@@ -12,6 +12,7 @@
 
 mod bounded;
 mod connection;
+mod connections;
 mod files;
 mod keepalive;
 mod messages;
@@ -19,7 +20,6 @@ mod serve;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,10 +28,11 @@ use std::time::Duration;
 use futures_util::{Stream, stream};
 use slog::{Logger, warn};
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use bounded::Bounded;
 pub use connection::Connection;
+pub use connections::Connections;
 pub use files::{FileBudget, raise_file_limit};
 pub use messages::Counted;
 pub use serve::{Http2, serve};
@@ -64,16 +65,27 @@ pub struct Listener {
     socket: TcpListener,
     protocol: Protocol,
     places: Arc<Semaphore>,
-    /// Connections that may not have spoken yet, the oldest first. Sending asks one to go.
-    silent: VecDeque<oneshot::Sender<()>>,
+    connections: Connections,
     log: Logger,
 }
 
 impl Listener {
     /// Accepts up to `places` connections at a time.
     pub fn new(socket: TcpListener, protocol: Protocol, places: usize, log: &Logger) -> Self {
-        let places = Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS)));
-        Self { socket, protocol, places, silent: VecDeque::new(), log: log.clone() }
+        let limit = places.clamp(1, Semaphore::MAX_PERMITS / 2);
+        let (places, connections) = (Arc::new(Semaphore::new(limit)), Connections::new(limit, log));
+        Self { socket, protocol, places, connections, log: log.clone() }
+    }
+
+    /// Accepts `slots` more connections, which give way to new ones unless the service [keeps](Connections::keep) them.
+    pub fn with_reserve(self, slots: usize) -> Self {
+        self.places.add_permits(slots);
+        self
+    }
+
+    /// The open connections.
+    pub fn connections(&self) -> Connections {
+        self.connections.clone()
     }
 
     /// The address that is listened on.
@@ -92,9 +104,8 @@ impl Listener {
                     // Without it small answers wait for acknowledgements; a socket that refuses is about to fail anyway.
                     let _ = stream.set_nodelay(true);
                     let place = self.place().await;
-                    let (hurry, hurried) = oneshot::channel();
-                    self.silent.push_back(hurry);
-                    return (Connection::new(stream, self.protocol, hurried, place), from);
+                    let entry = self.connections.add(from);
+                    return (Connection::new(stream, self.protocol, entry, self.connections(), place), from);
                 }
                 Err(error) => {
                     warn!(self.log, "cannot accept a connection"; "error" => %error);
@@ -104,17 +115,17 @@ impl Listener {
         }
     }
 
-    /// A place for the connection that has just come. If there is none, the oldest one that has not spoken yet has to go.
-    async fn place(&mut self) -> OwnedSemaphorePermit {
-        while self.silent.front().is_some_and(oneshot::Sender::is_closed) {
-            self.silent.pop_front();
-        }
-        if let Ok(place) = self.places.clone().try_acquire_owned() {
-            return place;
-        }
-        let gone = std::iter::from_fn(|| self.silent.pop_front()).find_map(|silent| silent.send(()).ok());
-        if gone.is_none() {
-            warn!(self.log, "connection limit reached, new connections are queued; raise `ulimit -n` to allow more");
+    /// A slot for a new connection, for which another may be closed.
+    async fn place(&self) -> OwnedSemaphorePermit {
+        while self.places.available_permits() == 0 {
+            if !self.connections.evict() {
+                warn!(
+                    self.log,
+                    "connection limit reached, new connections are queued; raise `ulimit -n` to allow more"
+                );
+                break;
+            }
+            drop(tokio::time::timeout(PAUSE, self.places.acquire()).await);
         }
         self.places.clone().acquire_owned().await.expect("invariant: the connection semaphore is never closed")
     }

@@ -122,13 +122,15 @@ where
     });
     let requests = Requests { waiting: Arc::default(), may_block: http2.requests_may_block };
     let builder = http2.builder(requests.clone());
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(connection), service));
+    let mut connection = pin!(Some(builder.serve_connection(TokioIo::new(connection), service)));
     let mut work = Work::new(requests);
     tokio::select! {
         () = poll_fn(|cx| work.poll(connection.as_mut(), cx)) => return,
         _ = stopped.changed() => {}
     }
-    connection.as_mut().graceful_shutdown();
+    if let Some(connection) = connection.as_mut().as_pin_mut() {
+        connection.graceful_shutdown();
+    }
     poll_fn(|cx| work.poll(connection.as_mut(), cx)).await;
 }
 
@@ -186,8 +188,6 @@ struct Work {
     requests: Requests,
     /// Those that wait for something.
     running: FuturesUnordered<Request>,
-    /// Nothing comes or goes any more.
-    closed: bool,
     bell: Arc<Bell>,
     waker: Waker,
 }
@@ -196,13 +196,13 @@ impl Work {
     fn new(requests: Requests) -> Self {
         let bell = Arc::<Bell>::default();
         let waker = Waker::from(bell.clone());
-        Self { requests, running: FuturesUnordered::new(), closed: false, bell, waker }
+        Self { requests, running: FuturesUnordered::new(), bell, waker }
     }
 
     /// Ready when the connection is closed and all requests have noticed.
     fn poll<E>(
         &mut self,
-        mut connection: Pin<&mut impl Future<Output = Result<(), E>>>,
+        mut connection: Pin<&mut Option<impl Future<Output = Result<(), E>>>>,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         self.bell.task.register(cx.waker());
@@ -213,8 +213,11 @@ impl Work {
         for _ in 0..ROUNDS {
             self.bell.rung.store(false, Ordering::SeqCst);
             // Why it ends matters to nobody here: the client is gone, or does not speak HTTP/2.
-            self.closed = self.closed || connection.as_mut().poll(&mut own).is_ready();
-            done = self.work(&mut own) && self.closed;
+            if connection.as_mut().as_pin_mut().is_some_and(|open| open.poll(&mut own).is_ready()) {
+                // After a failed write, only this ends the requests. It also frees the slot at once.
+                connection.set(None);
+            }
+            done = self.work(&mut own) && connection.is_none();
             if done || !self.bell.rung.load(Ordering::SeqCst) {
                 break;
             }

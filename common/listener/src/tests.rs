@@ -66,3 +66,42 @@ async fn when_all_places_are_taken_the_silent_go_first_and_then_newcomers_wait()
     drop(speaking);
     fourth.await.unwrap();
 }
+
+/// A connection whose first bytes have arrived.
+async fn established(listener: &mut Listener, address: SocketAddr) -> (TcpStream, Connection) {
+    let (mut client, mut connection) = pair(listener, address).await;
+    client.write_all(&[1; 24]).await.unwrap();
+    connection.read_exact(&mut [0; 24]).await.unwrap();
+    (client, connection)
+}
+
+#[tokio::test]
+async fn only_clients_in_the_reserve_give_way_to_new_connections() {
+    let (listener, address) = listen(Protocol::GRPC, 2).await;
+    let (connections, mut listener, mut clients) = (listener.connections(), listener.with_reserve(3), Vec::new());
+    for number in 0..7 {
+        let accepted = tokio::time::timeout(Duration::from_secs(30), established(&mut listener, address)).await;
+        let (client, mut connection) = accepted.expect("no slot became free");
+        tokio::spawn(async move { connection.read_u8().await });
+        if number == 2 {
+            connections.keep(client.local_addr().ok());
+        }
+        clients.push(client);
+    }
+    assert_eq!(connections.traffic(), [0, 1, 2, 5, 6].map(|number| (clients[number].local_addr().unwrap(), 24, 0)));
+    assert_eq!(connections.closed(), 2);
+}
+
+#[tokio::test]
+async fn the_end_of_an_unresponsive_connection_is_reported() {
+    let (mut listener, address) = listen(Protocol::GRPC, 2).await;
+    let (_frozen_client, frozen) = established(&mut listener, address).await;
+    let (_, mut departed) = established(&mut listener, address).await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(20)).await;
+    departed.read_u8().await.unwrap_err();
+    drop(departed);
+    assert_eq!(listener.connections().closed(), 0);
+    drop(frozen);
+    assert_eq!(listener.connections().closed(), 1);
+}
