@@ -23,10 +23,14 @@ pub(crate) enum Lane {
     Clients,
     /// Stores' requests that do.
     Stores,
+    /// Updates of service safe points and GC barriers, which expire unless they are renewed.
+    Holds,
     /// Operators' requests, and HTTP pages.
     Operators,
     /// Clients' requests that take no turn.
     Lookups,
+    /// Lookups that may hold the state's mutex while they copy every region.
+    RegionScans,
     /// Members' requests that take no turn.
     Reports,
     /// The views of the cluster's health, which are needed most when turns take long.
@@ -55,7 +59,9 @@ impl Lane {
             (_, "Tso") => Self::Timestamps,
             (_, "GetHealth") => Self::Health,
             ("healthpb.Health" | "healthpb.Clocks", _) => Self::Reports,
-            (_, "GetRegion" | "GetPrevRegion" | "GetRegionByID" | "QueryRegion" | "ScanRegions" | "BatchScanRegions")
+            (_, "UpdateServiceGCSafePoint" | "UpdateServiceSafePointV2" | "SetGCBarrier" | "SetGlobalGCBarrier") => Self::Holds,
+            (_, "ScanRegions" | "BatchScanRegions") => Self::RegionScans,
+            (_, "GetRegion" | "GetPrevRegion" | "GetRegionByID" | "QueryRegion")
             | (_, "GetStore" | "GetAllStores" | "IsBootstrapped" | "GetFeatures") => Self::Lookups,
             _ => match needed_for(path)? {
                 Role::Client => Self::Clients,
@@ -77,8 +83,8 @@ pub(crate) struct Lanes([Semaphore; Lane::SerializableReads as usize + 1]);
 impl Default for Lanes {
     fn default() -> Self {
         let mut permits = [32; _];
-        // The cluster's own requests may wait for one commit per permit of these.
-        for lane in [Lane::Clients, Lane::Operators, Lane::Etcd] {
+        // The cluster's own requests may wait for one commit or scan per permit of these.
+        for lane in [Lane::Clients, Lane::Holds, Lane::RegionScans, Lane::Operators, Lane::Etcd] {
             permits[lane as usize] = 4;
         }
         Self(permits.map(Semaphore::new))
@@ -111,6 +117,23 @@ impl Lanes {
             if let Some(output) = step.await {
                 return Ok(output);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_writes_and_region_scans_precede_a_renewal_a_lookup_or_a_heartbeat() {
+        let lanes = Lanes::default();
+        let enter = |method: &str| lanes.0[Lane::of_call(&format!("/pdpb.PD/{method}"))? as usize].try_acquire().ok();
+        let bulk = ["SetExternalTimestamp", "ScanRegions", "BatchScanRegions"];
+        let running: Vec<_> = bulk.into_iter().cycle().take(300).filter_map(enter).collect();
+        assert_eq!(running.len(), 8);
+        for method in ["UpdateServiceGCSafePoint", "SetGCBarrier", "GetRegion", "StoreHeartbeat"] {
+            assert!(enter(method).is_some(), "{method}");
         }
     }
 }

@@ -145,9 +145,11 @@ pub(super) async fn serve_with<E: Engine>(
     let (stop, stopped) = watch::channel(false);
     tokio::pin!(shutdown);
     let mut signal = stopped.clone();
-    let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
+    let files = FileBudget::of_process();
+    let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, files.connections(), &logger)
+        .with_reserve(files.reserved_connections());
     let (opener, gate) = Gate::closed();
-    let (calls, guard) = (RequestQuotas::new(gate.clone()), Arc::new(gate.clone()));
+    let (calls, guard) = (RequestQuotas::new(gate.clone(), listener.connections()), Arc::new(gate.clone()));
     let serving = options.security.serve_guarded(HTTP2, calls, Some(guard), Some(gate.pages()), listener, async move {
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });

@@ -30,31 +30,42 @@ pub(super) struct Reserved;
 /// The quota.
 #[derive(Clone, Default)]
 pub(super) struct Unsent {
-    held: Arc<Mutex<BTreeMap<Client, usize>>>,
-    freed: Arc<Notify>,
+    held: Arc<Mutex<BTreeMap<Client, Share>>>,
+}
+
+/// What one connection holds.
+#[derive(Default)]
+struct Share {
+    bytes: usize,
+    admitted: Arc<Notify>,
+}
+
+fn free_bytes(held: &BTreeMap<Client, Share>) -> usize {
+    QUOTA_BYTES.saturating_sub(held.values().map(|share| share.bytes).sum())
 }
 
 impl Unsent {
-    fn held(&self) -> MutexGuard<'_, BTreeMap<Client, usize>> {
+    fn held(&self) -> MutexGuard<'_, BTreeMap<Client, Share>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn admits(&self, client: Client) -> bool {
+    /// If `client` has used its share, a future that is ready when it may take more.
+    fn blocked(&self, client: Client) -> Option<OwnedNotified> {
         let held = self.held();
-        held.get(&client).is_none_or(|own| own + held.values().sum::<usize>() < QUOTA_BYTES)
+        held.get(&client).filter(|own| own.bytes >= free_bytes(&held)).map(|own| own.admitted.clone().notified_owned())
     }
 
     fn charge(&self, client: Client, data: Bytes) -> Bytes {
         if data.len() <= SMALL {
             return data;
         }
-        *self.held().entry(client).or_default() += data.len();
+        self.held().entry(client).or_default().bytes += data.len();
         Bytes::from_owner(Charged { data, client, quota: self.clone() })
     }
 
     /// Charges `data` until the result is dropped. `None` if the client has used its share.
     pub(super) fn try_charge(&self, client: Client, data: Bytes) -> Option<Bytes> {
-        (data.len() <= SMALL || self.admits(client)).then(|| self.charge(client, data))
+        (data.len() <= SMALL || self.blocked(client).is_none()).then(|| self.charge(client, data))
     }
 
     /// Charges the messages of a gRPC response. Beyond the quota a watch waits, because its events share the history's
@@ -82,10 +93,14 @@ impl AsRef<[u8]> for Charged {
 impl Drop for Charged {
     fn drop(&mut self) {
         let mut held = self.quota.held();
-        if let Some(rest @ 1..) = held.remove(&self.client).map(|bytes| bytes - self.data.len()) {
-            held.insert(self.client, rest);
-        }
-        self.quota.freed.notify_waiters();
+        held.entry(self.client).and_modify(|own| own.bytes -= self.data.len());
+        let free = free_bytes(&held);
+        held.retain(|_, share| {
+            if share.bytes == 0 || share.bytes < free {
+                share.admitted.notify_waiters();
+            }
+            share.bytes > 0
+        });
     }
 }
 
@@ -102,16 +117,12 @@ impl http_body::Body for Limited {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        while self.is_watch && !self.quota.admits(self.client) {
-            // The loop checks again after it has registered, so no release is missed.
-            self.freed = match &mut self.freed {
-                Some(freed) => {
-                    ready!(freed.as_mut().poll(context));
-                    None
-                }
-                None => Some(Box::pin(self.quota.freed.clone().notified_owned())),
-            };
+        while self.is_watch
+            && let Some(freed) = self.quota.blocked(self.client)
+        {
+            ready!(self.freed.insert(Box::pin(freed)).as_mut().poll(context));
         }
+        self.freed = None;
         Pin::new(&mut self.body).poll_frame(context).map_ok(|frame| {
             if self.is_watch {
                 return frame.map_data(|data| self.quota.charge(self.client, data));
@@ -160,5 +171,17 @@ mod tests {
         assert_eq!([&mut watch, &mut other].map(has_data), [Poll::Pending, Poll::Ready(false)]);
         drop(held);
         assert_eq!(has_data(&mut watch), Poll::Ready(true));
+    }
+
+    #[test]
+    fn a_release_wakes_only_the_connections_that_it_admits() {
+        let (quota, other) = (Unsent::default(), Some(([127, 0, 0, 1], 1).into()));
+        let charge = |client, mib: usize| quota.charge(client, vec![0; mib << 20].into());
+        let (_own, small, large) = (charge(None, 60), charge(other, 1), charge(other, 10));
+        let mut admitted = Box::pin(quota.blocked(None).unwrap());
+        drop(small);
+        assert!(!admitted.as_mut().enable());
+        drop(large);
+        assert!(admitted.as_mut().enable());
     }
 }

@@ -6,6 +6,7 @@ use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::*;
+use proto::v3electionpb::{CampaignRequest, election_client::ElectionClient};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -288,4 +289,28 @@ async fn watch_events_beyond_the_quota_wait_for_their_client_and_delay_no_other(
     for response in timeout(BOUND, tokio::task::JoinSet::from_iter(streams).join_all()).await.unwrap() {
         assert_eq!(response.unwrap().unwrap().events.len(), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_campaign_survives_the_cancellation_of_its_first_attempt() {
+    let scheduler = TestScheduler::start().await;
+    let (channel, mut watches) = (scheduler.channel().await, Watches::open(&scheduler).await);
+    watches.create(WatchCreateRequest { range_end: "e0".into(), ..create("e/") }).await;
+    let (mut leases, mut campaigns) = (LeaseClient::new(channel.clone()), Vec::new());
+    for id in 1..=3 {
+        leases.lease_grant(LeaseGrantRequest { id, ttl: 600 }).await.unwrap();
+    }
+    for (lease, value) in [(1, "owner"), (2, "first"), (2, "retry"), (3, "only")] {
+        let mut election = ElectionClient::new(channel.clone());
+        let request = CampaignRequest { name: "e".into(), lease, value: value.into() };
+        campaigns.push(tokio::spawn(async move { election.campaign(request).await }));
+        watches.next().await;
+    }
+    for cancelled in [1, 3] {
+        campaigns[cancelled].abort();
+        (&mut campaigns[cancelled]).await.unwrap_err();
+    }
+    assert_eq!(watches.next().await.events[0].kv.as_ref().unwrap().key, "e/3");
+    leases.lease_revoke(LeaseRevokeRequest { id: 1 }).await.unwrap();
+    timeout(BOUND, &mut campaigns[2]).await.unwrap().unwrap().unwrap();
 }

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use listener::{Bounded, Counted};
+use listener::{Bounded, Connections, Counted};
 use parking_lot::Mutex;
 use security::roles::{Role, needed_for};
 use tonic::Status;
@@ -30,14 +30,16 @@ pub(super) struct RequestQuotas {
     members: Bounded<Gate>,
     clients: Gate,
     client_quota: Quota,
+    connections: Connections,
 }
 
 impl RequestQuotas {
-    pub(super) fn new(gate: Gate) -> Self {
+    pub(super) fn new(gate: Gate, connections: Connections) -> Self {
         Self {
             members: Bounded::new(gate.clone(), MEMBER_BYTES),
             clients: gate,
             client_quota: Quota::new(CLIENT_BYTES),
+            connections,
         }
     }
 }
@@ -53,6 +55,7 @@ impl Service<http::Request<Body>> for RequestQuotas {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if matches!(needed_for(request.uri().path()), Some(Role::Store | Role::Scheduler)) {
+            self.connections.keep(remote_address(&request));
             return self.members.call(request);
         }
         let (quota, client) = (self.client_quota.clone(), remote_address(&request));

@@ -3,9 +3,11 @@
 //! Each contender puts a leased key under the name of the lock or election. The key with the lowest create revision is
 //! the owner.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{
     DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, ResponseHeader, WatchCreateRequest,
@@ -33,7 +35,28 @@ use crate::state;
 /// The TTL in seconds of the lease that is granted for a request without one.
 const DEFAULT_TTL: i64 = 60;
 
-/// A contender's key. It is deleted if the request is cancelled before it becomes the owner.
+/// By key and create revision: the number of requests, and whether one has become the owner. A retry shares the key of
+/// its first attempt, whose cancellation may arrive later.
+#[derive(Default)]
+pub(super) struct Contenders(Mutex<BTreeMap<(Bytes, i64), (usize, bool)>>);
+
+impl Contenders {
+    fn join(&self, key: &LeaderKey) {
+        self.0.lock().entry((key.key.clone(), key.rev)).or_default().0 += 1;
+    }
+
+    /// Returns whether the key is abandoned. That stays true only under the etcd mutex, under which requests join.
+    fn leave(&self, key: &LeaderKey, is_owner: bool) -> bool {
+        let (mut contenders, id) = (self.0.lock(), (key.key.clone(), key.rev));
+        let Some((requests, has_owner)) = contenders.remove(&id) else { return false };
+        if requests > 1 {
+            contenders.insert(id, (requests - 1, has_owner || is_owner));
+        }
+        requests == 1 && !has_owner && !is_owner
+    }
+}
+
+/// A contender's key. It is deleted if all its requests are cancelled before it becomes the owner.
 struct Waiter<E: Engine> {
     node: Arc<Node<E>>,
     name: Bytes,
@@ -45,12 +68,17 @@ struct Waiter<E: Engine> {
 
 impl<E: Engine> Drop for Waiter<E> {
     fn drop(&mut self) {
-        if !self.is_owner
-            && let Ok(runtime) = Handle::try_current()
-        {
+        if self.is_owner {
+            self.node.etcd.contenders.leave(&self.key, true);
+        } else if let Ok(runtime) = Handle::try_current() {
             let (node, key) = (self.node.clone(), self.key.clone());
-            // If this fails, the key expires with its lease.
-            runtime.spawn(async move { drop(node.queue_for_etcd(|etcd| release(etcd, &key)).await) });
+            runtime.spawn(async move {
+                let leave = || node.etcd.contenders.leave(&key, false);
+                // If the wait or the release fails, the key expires with its lease.
+                if node.queue_for_etcd(|etcd| Ok(leave().then(|| release(etcd, &key)))).await.is_err() {
+                    leave();
+                }
+            });
         }
     }
 }
@@ -111,7 +139,9 @@ impl<E: Engine> EtcdService<E> {
                     known.map_or(response.header.unwrap_or_default().revision, |known| known.create_revision)
                 }
             };
-            Ok(LeaderKey { name: name.clone(), key, rev, lease })
+            let key = LeaderKey { name: name.clone(), key, rev, lease };
+            self.0.etcd.contenders.join(&key);
+            Ok(key)
         })?;
         Ok(Waiter { node: self.0.clone(), name, key, is_owner: false, _memory: memory })
     }
@@ -253,6 +283,20 @@ impl<E: Engine> EtcdService<E> {
                 () = responses.closed() => return Ok(()),
                 () = wake.notified() => {}
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_abandoned_by_its_last_request_unless_one_became_the_owner() {
+        let (contenders, key) = (Contenders::default(), LeaderKey::default());
+        for is_owner in [true, false] {
+            (0..2).for_each(|_| contenders.join(&key));
+            assert_eq!([contenders.leave(&key, is_owner), contenders.leave(&key, false)], [false, !is_owner]);
         }
     }
 }

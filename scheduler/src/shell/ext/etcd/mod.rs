@@ -64,6 +64,7 @@ pub(crate) struct EtcdState<E> {
     /// Those of the loaded state, and its session.
     deadlines: Loaded<Deadlines>,
     subscriptions: Arc<Subscriptions>,
+    contenders: concurrency::Contenders,
     watch_quota: Quota,
     answers: AnswerMemory,
 }
@@ -75,6 +76,7 @@ impl<E> Default for EtcdState<E> {
             local: Mutex::default(),
             deadlines: Loaded::default(),
             subscriptions: Arc::default(),
+            contenders: concurrency::Contenders::default(),
             watch_quota: Quota::new(WATCH_BYTES),
             answers: AnswerMemory::default(),
         }
