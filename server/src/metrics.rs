@@ -174,6 +174,7 @@ pub struct Metrics {
     pub request_bytes: IntGauge,
     /// Requests that found no room.
     pub requests_refused: IntCounter,
+    pub(crate) connections_closed: IntCounter,
     /// Bytes that other stores have sent and that are not handled yet.
     pub store_stream_bytes: IntGauge,
     /// Streams of other stores, and messages on them, that found no room.
@@ -277,6 +278,10 @@ impl Metrics {
             requests_refused: counter(
                 "tinykv_requests_refused_total",
                 "Requests rejected because server.request-memory was exhausted",
+            ),
+            connections_closed: counter(
+                "tinykv_connections_closed_total",
+                "Connections closed because they were unresponsive, stalled or beyond the limit",
             ),
             store_stream_bytes: gauge(
                 "tinykv_store_stream_bytes",

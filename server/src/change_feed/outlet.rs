@@ -14,7 +14,7 @@ use futures_util::Stream;
 use prometheus::IntGauge;
 use prost::Message;
 use proto::cdcpb::{ChangeDataEvent, Event, ResolvedTs, event};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tonic::Status;
 
 use super::backlog::{Backlog, EVENT_BYTES};
@@ -31,19 +31,38 @@ const SCANNED: usize = 4;
 /// See the module.
 pub(super) struct Memory {
     shares: Shares,
-    released: Notify,
+    waiters: Mutex<Vec<Waiter>>,
 }
+
+/// A scan's client and the bytes that it waits for. Dropping the sender wakes it.
+type Waiter = (Client, usize, oneshot::Sender<()>);
 
 impl Memory {
     /// `taken` shows how much of it is taken.
     pub(super) fn new(limit: usize, taken: &IntGauge) -> Arc<Self> {
-        Arc::new(Self { shares: Shares::new(limit, taken.clone()), released: Notify::new() })
+        Arc::new(Self { shares: Shares::new(limit, taken.clone()), waiters: Mutex::default() })
     }
 
     /// `None` if there is no room. What belongs to no client yet counts for nobody's.
     pub(super) fn hold(self: &Arc<Self>, client: Client, bytes: usize) -> Option<Held> {
         let is_taken = bytes == 0 || self.shares.take(client, bytes);
         is_taken.then(|| Held { memory: self.clone(), client, bytes })
+    }
+
+    /// Like [`Memory::hold`]. The error is a channel that closes when `bytes` fit.
+    fn hold_or_wait(self: &Arc<Self>, client: Client, bytes: usize) -> Result<Held, oneshot::Receiver<()>> {
+        // Locked first, so that no release is missed.
+        let mut waiters = self.waiters();
+        self.hold(client, bytes).ok_or_else(|| {
+            let (wake, woken) = oneshot::channel();
+            waiters.retain(|(.., wake)| !wake.is_closed());
+            waiters.push((client, bytes, wake));
+            woken
+        })
+    }
+
+    fn waiters(&self) -> MutexGuard<'_, Vec<Waiter>> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -58,7 +77,7 @@ impl Drop for Held {
     fn drop(&mut self) {
         if self.bytes > 0 {
             self.memory.shares.give_back(self.client, self.bytes);
-            self.memory.released.notify_waiters();
+            self.memory.waiters().retain(|(client, bytes, _)| !self.memory.shares.fits(*client, *bytes));
         }
     }
 }
@@ -138,6 +157,14 @@ impl Outlet {
         unread_since.is_some_and(|since| since.elapsed() >= STALL).then_some(*bytes)
     }
 
+    /// Returns when the client has read nothing for `limit`, although a message waits.
+    pub(super) async fn unread_for(&self, limit: Duration) {
+        let unread = || Some(lock(&self.backlog).as_ref()?.unread_since?.elapsed());
+        while let Some(rest) = limit.checked_sub(unread().unwrap_or_default()).filter(|rest| !rest.is_zero()) {
+            tokio::time::sleep(rest).await;
+        }
+    }
+
     /// Discards the unsent messages, stops the scans, and fails the stream.
     pub(super) fn evict(&self) {
         *lock(&self.backlog) = None;
@@ -156,10 +183,9 @@ impl Outlet {
         let reserve = async {
             let units = self.scanned.clone().acquire_many_owned(units).await.ok()?;
             loop {
-                let released = self.memory.released.notified();
-                match self.memory.hold(self.client, bytes) {
-                    Some(held) => return Some(Reserved { units, held }),
-                    None => released.await,
+                match self.memory.hold_or_wait(self.client, bytes) {
+                    Ok(held) => return Some(Reserved { units, held }),
+                    Err(fits) => _ = fits.await,
                 }
             }
         };
@@ -313,5 +339,16 @@ mod tests {
         outlet.send(event(2), 300);
         assert!(metrics.feed_bytes.get() == 0 && outlet.reserve(0).await.is_none());
         assert_eq!(outflow.next().await.unwrap().unwrap_err().code(), tonic::Code::ResourceExhausted);
+    }
+
+    #[test]
+    fn a_release_wakes_only_the_scans_that_now_fit() {
+        let (memory, other) = (Memory::new(1000, &Metrics::new().feed_bytes), Some(([127, 0, 0, 1], 1).into()));
+        let [_own, small, large] = [(None, 400), (other, 10), (other, 200)].map(|(of, bytes)| memory.hold(of, bytes));
+        let mut fits = memory.hold_or_wait(None, 100).err().unwrap();
+        drop(small);
+        assert!((&mut fits).now_or_never().is_none());
+        drop(large);
+        assert!(fits.now_or_never().is_some());
     }
 }

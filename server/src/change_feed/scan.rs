@@ -1,9 +1,10 @@
 //! Sends what a region held when its subscription began, as fast as the client reads.
 //!
-//! The engine is read in the pool for blocking work, a piece at a time. While a scan waits for its client it has no thread: others need those, and a client may
-//! pause for hours.
+//! The engine is read in the pool for blocking work, a piece at a time. Owner: one task for each scan. Invariant: a scan
+//! that waits for its client has no thread, and keeps its snapshot through a pause of at most [`MAX_PAUSE`].
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use change_feed::errors::busy;
 use change_feed::{Address, Beginning, Scan, Ticket, Wanted, check_history, size_of_row};
@@ -16,8 +17,11 @@ use storage::txn::TxnStore;
 use tokio::sync::Semaphore;
 
 use super::inbox::{Inbox, Input};
-use super::outlet::{Held, Outlet, PIECE};
+use super::outlet::{Held, Outlet, PIECE, Reserved};
 use crate::blocking::in_pool;
+
+/// Compaction frees nothing that a snapshot sees, in any region. Yet a scan that is ended must start again, so this is long.
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// One scan.
 pub(super) struct Task {
@@ -60,7 +64,7 @@ impl Task {
         // The size of the next piece, once it is known.
         let mut bytes = 0;
         while !self.ticket.is_over() {
-            let Some(reserved) = self.outlet.reserve(bytes).await else { break };
+            let Some(reserved) = reserve(&self.outlet, bytes).await? else { break };
             let (snapshot, mut rest) = (snapshot.clone(), scan.clone());
             let read = move || rest.next_rows(&snapshot.snapshot, PIECE).map(|rows| (rows, rest));
             let (entries, rest) = self.read(read).await?.map_err(|error| Box::new(busy(&error)))?;
@@ -81,5 +85,37 @@ impl Task {
         // Nobody closes it.
         let _thread = self.threads.acquire().await;
         in_pool(work).await.map_err(|error| Box::new(busy(&error)))
+    }
+}
+
+/// [`Outlet::reserve`], which fails after the client has paused for [`MAX_PAUSE`].
+async fn reserve(outlet: &Outlet, bytes: usize) -> Result<Option<Reserved>, Box<Error>> {
+    tokio::select! {
+        biased;
+        reserved = outlet.reserve(bytes) => Ok(reserved),
+        () = outlet.unread_for(MAX_PAUSE) => Err(Box::new(busy(&"the initial scan was not read; subscribe again"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::change_feed::outlet::{Memory, open};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scan_waits_for_a_slow_client_but_not_for_one_that_has_stopped() {
+        let (metrics, (_trigger, stop)) = (crate::metrics::Metrics::new(), crate::stop::pair());
+        let (outlet, mut outflow) = open(&Memory::new(100 * PIECE, &metrics.feed_bytes), None, stop);
+        let _other_scan = outlet.reserve(4 * PIECE).await;
+        assert!((0..4).all(|_| outlet.send(Event::default(), 4 * PIECE)));
+        let mut waiting = Box::pin(reserve(&outlet, 0));
+        for _ in 0..3 {
+            assert!(timeout(MAX_PAUSE / 2, &mut waiting).await.is_err());
+            outflow.next().await;
+        }
+        assert!(matches!(timeout(2 * MAX_PAUSE, waiting).await, Ok(Err(error)) if error.server_is_busy.is_some()));
     }
 }

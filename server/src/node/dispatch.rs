@@ -11,13 +11,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use listener::Connections;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 
 use super::forwarding::{self, Forwarder};
 use crate::service::answers::Unsent;
-use crate::service::requests::{MOST_PARTS, RequestMemory, RequestRoom};
+use crate::service::requests::{MOST_PARTS, RequestMemory, RequestRoom, client};
 
 /// Paths of the health service begin with this; all others go to the store's service, which refuses those that it does not know.
 const HEALTH: &str = "/grpc.health.v1.Health/";
@@ -37,6 +38,9 @@ const OTHERS: [&str; 2] = ["KvPrewrite", "KvCheckTxnStatus"];
 
 /// Streams that only stores open.
 const BETWEEN_STORES: [&str; 3] = ["/tikvpb.Tikv/BatchRaft", "/tikvpb.Tikv/Raft", "/tikvpb.Tikv/Snapshot"];
+
+/// Calls whose failure makes a store or a transaction look dead.
+const LIVENESS: [&str; 2] = ["/grpc.health.v1.Health/Check", "/tikvpb.Tikv/KvTxnHeartBeat"];
 
 /// A service whose type nobody needs to know any more. The server around it is compiled once, and not for each kind of store.
 #[derive(Clone)]
@@ -77,6 +81,9 @@ pub(super) struct Dispatch {
     pub requests: Arc<RequestMemory>,
     /// The same for what other stores send.
     pub stores: Arc<RequestMemory>,
+    /// For [`LIVENESS`] and consistency checks, while `requests` is scarce.
+    pub reserve: Arc<RequestMemory>,
+    pub connections: Connections,
 }
 
 impl Dispatch {
@@ -114,7 +121,10 @@ impl Service<http::Request<Body>> for Dispatch {
         }
         let uri = request.uri().clone();
         let (service, memory) = match self.between_stores(uri.path()) {
-            Some(service) => (service, &self.stores),
+            Some(service) => {
+                self.connections.keep(client(request.extensions()));
+                (service, &self.stores)
+            }
             None if uri.path().starts_with(HEALTH) => (&self.health, &self.requests),
             None if uri.path().starts_with(CHANGES) => (self.changes.as_ref().unwrap_or(&self.tikv), &self.requests),
             None if uri.path().starts_with(CHECKS) => (self.checks.as_ref().unwrap_or(&self.tikv), &self.requests),
@@ -128,6 +138,8 @@ impl Service<http::Request<Body>> for Dispatch {
             }
             None => (&self.tikv, &self.requests),
         };
+        let has_reserve = LIVENESS.contains(&uri.path()) || uri.path().starts_with(CHECKS);
+        let memory = if has_reserve && memory.shares.excess() > 0 { &self.reserve } else { memory };
         match memory.admit(request) {
             Ok((request, room)) => Reply { response: service.call(request), room: Some(room) },
             Err(refusal) => Reply { response: Box::pin(ready(Ok(refusal.into_http()))), room: None },

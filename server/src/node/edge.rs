@@ -28,6 +28,7 @@ use crate::service::deadlock::DeadlockService;
 use crate::service::health::StoreHealth;
 use crate::service::requests::RequestMemory;
 use crate::service::router::TikvRouter;
+use crate::service::stalls::Stalls;
 use crate::status::{self, Readiness, StatusSource};
 use crate::stop::{StopSignal, StopTrigger};
 use crate::{Error, Result};
@@ -154,6 +155,7 @@ impl Edge {
         health.set_service_status("tikvpb.Tikv", ServingStatus::Serving).await;
         let limit = config.server.grpc_max_message_size.as_usize();
         let tinysql = TinyKvServer::new(service.for_tinysql()).max_decoding_message_size(limit);
+        let responses = service.answers.clone();
         let tikv = TikvRouter::new(service, limit);
         let memory = config.server.request_memory.as_usize();
         let (requests, stores) =
@@ -170,15 +172,33 @@ impl Edge {
             None => (None, None, None, None),
         };
         let tinysql = AnyService::new(tinysql);
-        let services =
-            Dispatch { tikv, health: health_service, tinysql, deadlock, changes, checks, forwarder, requests, stores };
         ports.serve_status(&config.server, log);
         let http2 = http2(&config.server);
         let files = FileBudget::of_process();
-        let listener = Listener::new(ports.grpc, Protocol::GRPC, files.connections(), log);
+        let listener = Listener::new(ports.grpc, Protocol::GRPC, files.connections(), log)
+            .with_reserve(files.reserved_connections());
+        let (connections, reserve) = (listener.connections(), RequestMemory::reserve(memory / 4, &metrics));
+        let stalls =
+            Stalls::new(requests.clone(), responses).run(connections.clone(), metrics.connections_closed.clone());
+        let services = Dispatch {
+            tikv,
+            health: health_service,
+            tinysql,
+            deadlock,
+            changes,
+            checks,
+            forwarder,
+            requests,
+            stores,
+            reserve,
+            connections,
+        };
         let (security, grpc_stop) = (ports.security, signal);
         let grpc = tokio::spawn(async move {
-            security.serve_guarded(http2, services, guard, None, listener, grpc_stop.stopped()).await;
+            tokio::select! {
+                () = security.serve_guarded(http2, services, guard, None, listener, grpc_stop.stopped()) => {}
+                never = stalls => match never {},
+            }
         });
         let status = ports.status;
         status.readiness.set_sources(source, metrics);

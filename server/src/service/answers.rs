@@ -37,7 +37,7 @@ const PAIR: usize = size_of::<KvPair>();
 
 /// The memory that all answers share.
 pub struct AnswerMemory {
-    shares: Shares,
+    pub(super) shares: Shares,
     refused: IntCounter,
 }
 

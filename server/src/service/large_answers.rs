@@ -119,7 +119,7 @@ async fn metric(status: SocketAddr, name: &str) -> u64 {
 async fn wait_for(status: SocketAddr, name: &str, holds: impl Fn(u64) -> bool) {
     let reached = async {
         while !holds(metric(status, name).await) {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(BOUND, reached).await.unwrap_or_else(|_| panic!("{name} does not get there"));
@@ -213,6 +213,75 @@ async fn single_requests_whose_answers_nobody_reads_leave_room_for_others() {
     drop(unread);
     wait_for(status, BYTES, |bytes| bytes == 0).await;
     node.stop().await.unwrap();
+}
+
+const CLOSED: &str = "tinykv_connections_closed_total";
+
+async fn connect(address: SocketAddr) -> Channel {
+    let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
+    proto::client::connect(endpoint.initial_stream_window_size(64 << 10)).await.unwrap()
+}
+
+#[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
+async fn connections_that_stop_reading_are_closed_when_others_need_their_memory() {
+    let (node, client) = start_with(bounded()).await;
+    let (status, mut client) = (node.status_addr().unwrap(), client.max_decoding_message_size(usize::MAX));
+    fill(&mut client).await;
+    let mut unread = Vec::new();
+    for limit in [100, 100, 100, 100, 100, 60] {
+        let request = commands(vec![(0, Command::RawScan(RawScanRequest { limit, ..scan() }))]);
+        let mut stalled = TikvClient::new(connect(node.addr()).await);
+        unread.push(stalled.batch_commands(tokio_stream::once(request)).await.unwrap());
+        wait_for(status, BYTES, |bytes| bytes >= (unread.len().min(5) * PAIRS * VALUE) as u64).await;
+    }
+    wait_for(status, CLOSED, |closed| closed == 1).await;
+    wait_for(status, BYTES, |bytes| bytes < MEMORY.0 / 4 * 3).await;
+    assert_whole(&client.raw_scan(scan()).await.unwrap().into_inner().kvs);
+    drop(unread);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: make test-all PARTS=ci"]
+async fn unfinished_uploads_delay_no_heartbeat_and_are_closed() {
+    use tokio_stream::StreamExt;
+    use tonic::codegen::{Service, http};
+
+    const QUOTA: u64 = 1 << 20;
+    let mut config = config();
+    config.server.request_memory = ByteSize(QUOTA);
+    let (node, mut client) = start_with(config).await;
+    let (status, mut uploads) = (node.status_addr().unwrap(), Vec::new());
+    // Each takes nearly half of the rest, until no request fits.
+    while let free @ 17_000.. = QUOTA - metric(status, "tinykv_request_bytes").await {
+        let prefix = Bytes::from([&[0][..], &(free as u32 / 2 - 500).to_be_bytes()].concat());
+        let frames = tokio_stream::once(Ok::<_, tonic::Status>(http_body::Frame::data(prefix)));
+        let body = tonic::body::Body::new(http_body_util::StreamBody::new(frames.chain(tokio_stream::pending())));
+        let mut channel = connect(node.addr()).await;
+        std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+        uploads.push(channel.call(http::Request::post("/tikvpb.Tikv/RawPut").body(body).unwrap()));
+        wait_for(status, "tinykv_request_bytes", |bytes| (QUOTA - bytes).abs_diff(free) >= free / 2 - 500).await;
+    }
+    client.kv_txn_heart_beat(TxnHeartBeatRequest::default()).await.unwrap();
+    wait_for(status, CLOSED, |closed| closed > 0).await;
+    wait_for(status, "tinykv_request_bytes", |bytes| bytes <= QUOTA / 4 * 3).await;
+    fill(&mut client).await;
+}
+
+#[tokio::test]
+async fn a_checksum_waits_only_for_the_scans_of_its_own_connection() {
+    use proto::tikvpb::tikv_server::Tikv;
+
+    let (metrics, (_trigger, signal)) = (Arc::new(Metrics::new()), stop::pair());
+    let storage = TestStorage::new(MemEngine::new());
+    let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics.clone());
+    let _all_turns = join_all((0..super::walks::AT_A_TIME).map(|_| raw.walks.turn(None))).await;
+    let service = TikvService::new(raw, AnswerMemory::new(1 << 20, &metrics), NoRaft, 1, metrics, signal);
+    let (mut request, remote_addr) =
+        (tonic::Request::new(RawChecksumRequest::default()), Some(([127, 0, 0, 1], 1).into()));
+    request.extensions_mut().insert(tonic::transport::server::TcpConnectInfo { local_addr: None, remote_addr });
+    assert_eq!(service.raw_checksum(request).await.unwrap().into_inner(), RawChecksumResponse::default());
 }
 
 /// Counts the reads that run at a time.

@@ -18,6 +18,7 @@
 //! | [`answers`] | how much memory answers may take |
 //! | [`requests`] | the same for requests |
 //! | [`incoming`] | the same for streams between stores |
+//! | `stalls` | which stalled connections are closed |
 //! | [`walks`] | how many scans run at a time |
 //! | `feedback` | `GetHealthFeedback` |
 //! | [`health`] | the standard health service |
@@ -46,6 +47,7 @@ pub mod requests;
 pub mod router;
 pub mod shares;
 pub mod split;
+pub(crate) mod stalls;
 pub mod tinysql;
 mod ttl_guard;
 pub mod txn;
@@ -96,7 +98,7 @@ type Answer<T> = Result<Response<T>, Status>;
 pub struct TikvService<S: AnyStorage> {
     raw: RawCommands<S>,
     txn: TxnCommands<S>,
-    answers: Arc<AnswerMemory>,
+    pub(crate) answers: Arc<AnswerMemory>,
     raft: RaftReceiver,
     splitter: Arc<dyn RegionSplitter>,
     batch_concurrency: usize,
@@ -268,7 +270,7 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     }
 
     async fn raw_checksum(&self, request: Request<RawChecksumRequest>) -> Answer<RawChecksumResponse> {
-        Ok(Response::new(self.raw.checksum(request.into_inner()).await))
+        Ok(Response::new(self.raw.checksum_for(request.remote_addr(), request.into_inner()).await))
     }
 
     async fn batch_commands(&self, request: Request<Streaming<BatchCommandsRequest>>) -> Answer<BatchStream<S>> {

@@ -27,6 +27,7 @@ use storage::{CasOutcome, CompareAndSwap, Modify, Reader, RegionReader};
 use super::answers::AnswerRoom;
 use super::read_load::LoadSink;
 use super::region_error::Failure;
+use super::shares::Client;
 use super::ttl_guard::{TtlGuard, admit_ttls, reject_if};
 use super::txn::TxnCommands;
 use super::undetermined::is_undetermined;
@@ -44,7 +45,7 @@ pub struct RawCommands<S> {
     cluster_id: u64,
     /// Most bytes of keys and values in the response to a scan or batch get; 0 = no limit.
     max_response_bytes: usize,
-    walks: Walks,
+    pub(super) walks: Walks,
     load_sink: Option<LoadSink>,
     /// When the commands' message was read, if they have come in a batch.
     pub(super) arrived: Option<Instant>,
@@ -130,7 +131,7 @@ impl<S: AnyStorage> RawCommands<S> {
             self.run(Command::RawBatchGet, context, command).await
         } else {
             let command = move |store: View<S>, ctx| store.batch_get(&ctx, &cf, &keys).now_or_never();
-            self.run_on_snapshot(Command::RawBatchGet, context, Some(room), command).await
+            self.run_on_snapshot(Command::RawBatchGet, context, room.client(), Some(room), command).await
         };
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, pairs) = answer_pairs(result);
@@ -196,7 +197,7 @@ impl<S: AnyStorage> RawCommands<S> {
             Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
             Err(error) => Some(Err(error)),
         };
-        let result = self.run_on_snapshot(Command::RawScan, context, Some(room), command).await;
+        let result = self.run_on_snapshot(Command::RawScan, context, room.client(), Some(room), command).await;
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawScanResponse { region_error, kvs }
@@ -215,9 +216,9 @@ impl<S: AnyStorage> RawCommands<S> {
             let region = store.storage().reader(&ctx, ReadFrom::Leader).now_or_never()?;
             Some(region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*quota)))
         };
-        self.run_on_snapshot(Command::RawScan, context, Some(room), command).await.unwrap_or_else(|failure| {
-            RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into()
-        })
+        self.run_on_snapshot(Command::RawScan, context, room.client(), Some(room), command).await.unwrap_or_else(
+            |failure| RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into(),
+        )
     }
 
     /// `RawBatchScan`: the pairs of all ranges, one range after the other. As in TiKV, a range without an end stops
@@ -236,7 +237,7 @@ impl<S: AnyStorage> RawCommands<S> {
             })
             .collect();
         let command = move |store: View<S>, ctx| store.batch_scan(&ctx, &cf, &scans).now_or_never();
-        let result = self.run_on_snapshot(Command::RawBatchScan, context, Some(room), command).await;
+        let result = self.run_on_snapshot(Command::RawBatchScan, context, room.client(), Some(room), command).await;
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawBatchScanResponse { region_error, kvs }
@@ -292,6 +293,11 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawChecksum`.
     pub async fn checksum(&self, request: RawChecksumRequest) -> RawChecksumResponse {
+        self.checksum_for(None, request).await
+    }
+
+    /// `RawChecksum`, as one of the concurrent scans of `client`.
+    pub(super) async fn checksum_for(&self, client: Client, request: RawChecksumRequest) -> RawChecksumResponse {
         let RawChecksumRequest { context, algorithm, ranges } = request;
         if algorithm != ChecksumAlgorithm::Crc64Xor as i32 {
             let error = format!("checksum algorithm {algorithm} is unknown; use 0 (Crc64_Xor)");
@@ -299,7 +305,7 @@ impl<S: AnyStorage> RawCommands<S> {
         }
         let ranges: Vec<(Bytes, Bytes)> = ranges.into_iter().map(|range| (range.start_key, range.end_key)).collect();
         let command = move |store: View<S>, ctx| store.checksum(&ctx, "", &ranges).now_or_never();
-        match self.run_on_snapshot(Command::RawChecksum, context, None, command).await {
+        match self.run_on_snapshot(Command::RawChecksum, context, client, None, command).await {
             Ok(Checksum { crc64_xor: checksum, total_kvs, total_bytes }) => {
                 RawChecksumResponse { checksum, total_kvs, total_bytes, ..Default::default() }
             }
@@ -363,6 +369,7 @@ impl<S: AnyStorage> RawCommands<S> {
         &self,
         name: Command,
         ctx: Option<Context>,
+        client: Client,
         room: Option<&Arc<AnswerRoom>>,
         command: F,
     ) -> Result<T, Failure>
@@ -371,7 +378,7 @@ impl<S: AnyStorage> RawCommands<S> {
         F: FnOnce(View<S>, Context) -> Option<storage::Result<T>> + Send + 'static,
     {
         let walk = |ctx| async move {
-            let turn = self.walks.turn(room.and_then(|room| room.client())).await?;
+            let turn = self.walks.turn(client).await?;
             let RegionReader { reader, start_key, end_key, .. } =
                 self.store.storage().reader(&ctx, ReadFrom::Replica { ts: 0 }).await?;
             let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };

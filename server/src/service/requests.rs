@@ -12,11 +12,15 @@
 //!
 //! Streams between stores have as much again for themselves, because they must not wait for clients (see [`super::incoming`]).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 
+use bytes::Bytes;
+use http_body::Frame;
 use listener::Counted;
-use prometheus::IntCounter;
+use prometheus::{IntCounter, IntGauge};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Extensions, HeaderMap, Request};
@@ -36,7 +40,9 @@ const PART: usize = 64;
 
 /// The memory that all requests share.
 pub struct RequestMemory {
-    shares: Shares,
+    pub(crate) shares: Shares,
+    /// For each connection, the number of requests that wait for the rest of a large message.
+    uploads: Mutex<BTreeMap<Client, usize>>,
     refused: IntCounter,
     /// Held by whoever decodes a message that another store has sent.
     turn: Mutex<()>,
@@ -46,13 +52,32 @@ impl RequestMemory {
     /// Memory of `limit` bytes for clients.
     pub fn new(limit: usize, metrics: &Metrics) -> Arc<Self> {
         let shares = Shares::new(limit, metrics.request_bytes.clone());
-        Arc::new(Self { shares, refused: metrics.requests_refused.clone(), turn: Mutex::default() })
+        Self::with(shares, &metrics.requests_refused)
     }
 
     /// Memory of `limit` bytes for what other stores send.
     pub fn between_stores(limit: usize, metrics: &Metrics) -> Arc<Self> {
         let shares = Shares::new(limit, metrics.store_stream_bytes.clone());
-        Arc::new(Self { shares, refused: metrics.store_streams_refused.clone(), turn: Mutex::default() })
+        Self::with(shares, &metrics.store_streams_refused)
+    }
+
+    /// Memory of `limit` bytes for health checks and heartbeats, while that for clients is scarce.
+    pub(crate) fn reserve(limit: usize, metrics: &Metrics) -> Arc<Self> {
+        let unexported = IntGauge::new("reserve", "bytes").expect("invariant: the name is valid");
+        Self::with(Shares::new(limit, unexported), &metrics.requests_refused)
+    }
+
+    fn with(shares: Shares, refused: &IntCounter) -> Arc<Self> {
+        Arc::new(Self { shares, uploads: Mutex::default(), refused: refused.clone(), turn: Mutex::default() })
+    }
+
+    fn uploads(&self) -> MutexGuard<'_, BTreeMap<Client, usize>> {
+        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the store waits for `client` to send the rest of a large message.
+    pub(super) fn awaits_upload(&self, client: Client) -> bool {
+        self.uploads().contains_key(&client)
     }
 
     /// Counts a request from now on. Its body takes room as it comes, and its handler finds the room among the extensions.
@@ -65,7 +90,8 @@ impl RequestMemory {
         let room = Arc::new(RequestRoom { request: taken, messages: Mutex::default() });
         let counted = room.clone();
         // So many bytes are set aside for a message at once.
-        let mut request = request.map(|body| Body::new(Counted::new(body, move |length| counted.begin(length))));
+        let request = request.map(|body| Counted::new(body, move |length| counted.begin(length)));
+        let mut request = request.map(|body| Body::new(Upload { body, room: room.clone(), is_awaited: false }));
         request.extensions_mut().insert(room.clone());
         Ok((request, room))
     }
@@ -90,6 +116,46 @@ impl RequestMemory {
     }
 }
 
+/// A request's body, which records whether its memory waits for the client. Memory that waits for the store is no stall.
+struct Upload<B> {
+    body: B,
+    room: Arc<RequestRoom>,
+    is_awaited: bool,
+}
+
+impl<B> Upload<B> {
+    fn set_awaited(&mut self, is_awaited: bool) {
+        if std::mem::replace(&mut self.is_awaited, is_awaited) != is_awaited {
+            let (mut uploads, client) = (self.room.request.memory.uploads(), self.room.request.client);
+            let before = uploads.remove(&client).unwrap_or(0);
+            let count = if is_awaited { before + 1 } else { before - 1 };
+            uploads.extend((count > 0).then_some((client, count)));
+        }
+    }
+}
+
+impl<B> Drop for Upload<B> {
+    fn drop(&mut self) {
+        self.set_awaited(false);
+    }
+}
+
+impl<B: http_body::Body<Data = Bytes, Error = Status> + Unpin> http_body::Body for Upload<B> {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        let is_awaited = frame.is_pending() && self.room.messages().back().is_some_and(|message| message.held > 0);
+        self.set_awaited(is_awaited);
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
+
 fn marked(mut status: Status, key: &'static str) -> Status {
     status.metadata_mut().insert(key, 1.into());
     status
@@ -100,7 +166,7 @@ pub(super) fn unexecuted(status: Status) -> Status {
     marked(status, proto::WAS_DRAINED)
 }
 
-fn client(extensions: &Extensions) -> Client {
+pub(crate) fn client(extensions: &Extensions) -> Client {
     let plain = extensions.get::<TcpConnectInfo>();
     let info = plain.or_else(|| extensions.get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref));
     info.and_then(TcpConnectInfo::remote_addr)

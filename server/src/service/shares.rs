@@ -27,6 +27,15 @@ struct Used {
     by_client: BTreeMap<Client, usize>,
 }
 
+impl Used {
+    /// The total and the share of `client` with `bytes` more, if the invariant allows them.
+    fn after(&self, client: Client, bytes: usize, limit: usize) -> Option<(usize, usize)> {
+        let total = self.total.saturating_add(bytes);
+        let held = self.by_client.get(&client).copied().unwrap_or_default().saturating_add(bytes);
+        (total.saturating_add(held) <= limit).then_some((total, held))
+    }
+}
+
 impl Shares {
     /// Memory of `limit` bytes.
     pub fn new(limit: usize, bytes: IntGauge) -> Self {
@@ -46,15 +55,26 @@ impl Shares {
     /// Takes `bytes` for `client`, unless it would then hold more than what is left free.
     pub fn take(&self, client: Client, bytes: usize) -> bool {
         let mut used = self.lock();
-        let total = used.total.saturating_add(bytes);
-        let held = used.by_client.get(&client).copied().unwrap_or_default().saturating_add(bytes);
-        if total.saturating_add(held) > self.limit {
-            return false;
-        }
+        let Some((total, held)) = used.after(client, bytes, self.limit) else { return false };
         used.total = total;
         used.by_client.insert(client, held);
         self.bytes.set(total as i64);
         true
+    }
+
+    /// Whether [`Shares::take`] would succeed now.
+    pub(crate) fn fits(&self, client: Client, bytes: usize) -> bool {
+        self.lock().after(client, bytes, self.limit).is_some()
+    }
+
+    /// What `client` holds.
+    pub(crate) fn held(&self, client: Client) -> usize {
+        self.lock().by_client.get(&client).copied().unwrap_or_default()
+    }
+
+    /// The bytes in use beyond three quarters of the quota.
+    pub(crate) fn excess(&self) -> usize {
+        self.lock().total.saturating_sub(self.limit / 4 * 3)
     }
 
     /// Gives back what was taken.
