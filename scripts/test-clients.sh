@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-# The official clients keep their default timeouts.
+# The official clients keep their default timeouts in most checks.
 export OPTIMIZE=${OPTIMIZE:-1}
 
 export PATH="$HOME/.cargo/bin:$PATH"
@@ -43,31 +43,50 @@ build_python() {
   cp tests/clients/python/requirements.txt "$folder"
 }
 
+build_java() {
+  local artifact
+  for artifact in org.tikv:tikv-client-java:3.3.5 org.slf4j:slf4j-api:1.7.36; do
+    mvn -q -B dependency:copy -DoutputDirectory="$BUILT/java" -Dartifact="$artifact"
+  done
+  javac -proc:none -cp "$BUILT/java/*" -d "$BUILT/java" tests/clients/java/Call.java
+}
+
+# Runs the other clients through a proxy that injects faults.
+build_outcomes() {
+  (cd tests/clients/go && go build -o "$BUILT/outcomes" ./outcomes)
+}
+
 python_client() {
   "$BUILT/python/bin/python" -B tests/clients/python/check.py "$@"
 }
 
 # Builds a client if its language is there. The first time this downloads its packages, and takes some minutes.
+#
+#   prepare NAME LANGUAGE [PROGRAM]     PROGRAM runs its checks
 prepare() {
-  local name=$1 language=$2 program=$3
+  local name=$1 language=$2
   if command -v "$language" >/dev/null; then
     say "building the ${name//_/ } client"
     "build_$name"
-    clients+=("$program")
+    clients+=("${@:3}")
+    PREPARED+=" $name"
   else
     say "SKIPPED: the ${name//_/ } client, because $language is not installed"
   fi
 }
 
 clients=(tests/clients/examples.sh)
+PREPARED=
 mkdir -p "$BUILT"
-# The example would install it too late for the other checks.
-if (($# == 0)); then bash scripts/setup.sh go; fi
+# The examples would install them too late for the other checks.
+if (($# == 0)); then bash scripts/setup.sh go java; fi
 prepare pd go "$BUILT/client-pd"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"
 prepare rust protoc "$BUILT/rust/debug/client-etcd"
 prepare python python3.11 python_client
+prepare java mvn
+prepare outcomes go "$BUILT/outcomes"
 
 first=$(free_ports)
 DATA=$(mktemp -d "$BUILT/cluster.XXXXXX")
@@ -80,7 +99,7 @@ SCHEDULERS_AT=$SCHEDULER,127.0.0.1:$((PD_PORT + 1)),127.0.0.1:$((PD_PORT + 2))
 TINYKV_CTL=$(programs_folder)/tinykv-ctl
 CLUSTER=$PWD/scripts/cluster.sh
 CLIENT_LOG=$DATA/clients.log
-export SCHEDULER SCHEDULERS_AT TINYKV_CTL CLUSTER CLIENT_LOG
+export SCHEDULER SCHEDULERS_AT TINYKV_CTL CLUSTER CLIENT_LOG BUILT PREPARED
 say "running the checks; the clients log to $CLIENT_LOG"
 for client in "${clients[@]}"; do
   "$client" "$@" 2>>"$CLIENT_LOG" || echo "${client##*/} failed" >>"$DATA/failures"

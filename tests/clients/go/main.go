@@ -69,6 +69,10 @@ func main() {
 	if len(os.Args) == 4 && os.Args[1] == dieAfter {
 		die(c, os.Args[2], os.Args[3])
 	}
+	if len(os.Args) == 5 && os.Args[1] == "--call" {
+		fmt.Println(c.describeCall(os.Args[2], os.Args[3], os.Args[4]))
+		return
+	}
 	failed := 0
 	for i, check := range checks {
 		if !wanted(check.name) {
