@@ -5,9 +5,12 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use proto::pdpb::{GetMembersRequest, pd_client::PdClient};
 use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options};
 use tikv_client::RawClient;
+use tonic::transport::Channel;
 
 const FILES: u32 = 1024;
 const CONNECTIONS: u32 = FILES + 100;
@@ -46,4 +49,37 @@ async fn serves(cluster: &Cluster, client: &RawClient, status: &str) {
     let newcomer = cluster.raw_client_with_defaults().await;
     newcomer.put(b"silent/new".to_vec(), b"1".to_vec()).await.expect("put");
     http_get(status, "/metrics").await.expect("the status port answers");
+}
+
+/// Opens idle connections that have made a call, until the port has had more than its limit and its reserve.
+async fn connect_idle_clients(address: &str) -> Vec<PdClient<Channel>> {
+    let mut clients = Vec::new();
+    for _ in 0..FILES / 3 {
+        let endpoint = Channel::from_shared(format!("http://{address}")).expect("an address");
+        let mut client = PdClient::new(proto::client::connect(endpoint).await.expect("connect"));
+        let _unimplemented_at_a_store = client.get_members(GetMembersRequest::default()).await;
+        clients.push(client);
+    }
+    clients
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_store_rejoins_while_idle_clients_fill_the_ports() {
+    listener::raise_file_limit().expect("the test itself needs a file for each connection");
+    let mut cluster = Cluster::start_with(Options::default().open_files(FILES)).await;
+    cluster.kill_store(1);
+    let idle = async {
+        tokio::join!(connect_idle_clients(cluster.store_addr(0)), connect_idle_clients(cluster.scheduler_addr()))
+    };
+    let _idle = tokio::time::timeout(SERVE_BOUND, idle).await.expect("no connection waits in the backlog");
+    // A quorum now needs a new connection to the full store.
+    cluster.start_store(1);
+    cluster.kill_store(2);
+    wait_until("a write", SERVE_BOUND, || async {
+        let client = RawClient::new(cluster.scheduler_addrs()).await.map_err(|error| error.to_string())?;
+        client.put(b"idle".to_vec(), b"1".to_vec()).await.map_err(|error| error.to_string())
+    })
+    .await;
+    assert!(cluster.store_log(0).contains("closed a connection"));
 }
