@@ -45,8 +45,8 @@ pub enum Error {
     /// timestamp is below the GC safe point.
     #[error("request rejected: {0}")]
     Refused(String),
-    /// The write or commit may or may not have been applied. Read the data before you repeat an operation that is not
-    /// idempotent.
+    /// The write or commit may or may not have been applied. It may still be applied later, so repeat it only if that
+    /// is harmless.
     #[error("result undetermined, the request may or may not have been applied: {0}")]
     Undetermined(String),
     /// A write conflict: another transaction has written a key since this one began, or has locked it to do so.

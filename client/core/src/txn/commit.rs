@@ -18,7 +18,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{
-    Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, KeyError, LockInfo, PrewriteRequest,
+    Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, Context, GetRequest, IsolationLevel, KeyError,
+    LockInfo, PrewriteRequest,
 };
 
 use super::locks::{Fate, is_pessimistic};
@@ -117,6 +118,9 @@ impl<C: Cluster> Transaction<C> {
         };
         budget.reserve = Duration::ZERO;
         let prewritten = match prewritten {
+            Ok(Prewritten::Rejected(error)) if may_promise && budget.is_in_doubt => {
+                Prewritten::Rejected(self.unless_collected(error, budget).await)
+            }
             Ok(prewritten) => prewritten,
             Err(error) if may_promise && may_have_applied(&error, budget) => {
                 self.settle_interrupted(error, budget).await?
@@ -245,9 +249,25 @@ impl<C: Cluster> Transaction<C> {
         let all = self.buffer.keys().cloned().collect();
         match self.sender().fate_by_keys(self.start_ts(), all, 0, &mut budget).await {
             Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::Promised(commit_ts)),
-            Ok(_) => Ok(Prewritten::Rejected(error)),
+            Ok(_) => Ok(Prewritten::Rejected(self.unless_collected(error, call).await)),
             Err(_) => Err(error.into_undetermined()),
         }
+    }
+
+    /// A store has found no trace of an attempt in doubt. That proves `error` only if GC cannot have deleted the commit
+    /// record, which holds while stores still serve the start timestamp.
+    async fn unless_collected(&self, error: Error, call: &Budget) -> Error {
+        let mut budget = call.rest(&**self.sender().cluster());
+        // This isolation level ignores locks.
+        let context = Some(Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() });
+        let key = self.primary.clone().unwrap_or_default();
+        let read = GetRequest { context, key, version: self.start_ts(), ..Default::default() };
+        let cause = match Box::pin(self.sender().ask_key(&read.key, &read, &mut budget)).await.map(|it| it.error) {
+            Ok(None) => return error,
+            Ok(Some(rejection)) => Error::of_key(self.start_ts(), rejection),
+            Err(cause) => cause,
+        };
+        Error::Undetermined(format!("{error}; but an earlier attempt may have committed: {cause}"))
     }
 
     async fn commit_primary(&self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {
@@ -269,7 +289,10 @@ impl<C: Cluster> Transaction<C> {
                 Some(error) if error.commit_ts_expired.is_some() => {
                     budget.check(&**self.sender().cluster(), "readers keep pushing the commit timestamp")?;
                 }
-                Some(error) => return Err(self.final_error(error, budget).unwrap_or_else(Error::into_undetermined)),
+                Some(error) => {
+                    let error = self.final_error(error, budget).map_err(Error::into_undetermined)?;
+                    return Err(if budget.is_in_doubt { self.unless_collected(error, budget).await } else { error });
+                }
             }
         }
     }

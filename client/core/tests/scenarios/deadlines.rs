@@ -14,7 +14,7 @@ use client_core::txn::Mode;
 use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Result, Sender, TxnClient, Unreachable};
 use futures_util::TryStreamExt;
 use proto::errorpb;
-use proto::kvrpcpb::{CommitResponse, PrewriteResponse, RawCasResponse, RawPutResponse};
+use proto::kvrpcpb::{CommitResponse, GetResponse, KeyError, PrewriteResponse, RawCasResponse, RawPutResponse};
 use proto::metapb::{Peer, Region};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -38,6 +38,9 @@ struct State {
     undetermined_responses: usize,
     /// The error of all later commits, and of puts with a stamp below 100.
     rejection: Option<errorpb::Error>,
+    /// The error of the request that decides a transaction.
+    key_error: Option<KeyError>,
+    is_below_safe_point: bool,
     has_sessions: bool,
     stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
@@ -72,7 +75,14 @@ impl State {
             return Incoming::Swap(RawCasResponse { region_error, ..Default::default() });
         };
         let (applies, response) = match request {
-            Request::Get(_) => (false, Response::Get(Default::default())),
+            Request::Get(_) => (
+                false,
+                Response::Get(GetResponse { error: self.is_below_safe_point.then(too_old), ..Default::default() }),
+            ),
+            Request::Prewrite(prewrite) if prewrite.try_one_pc && self.key_error.is_some() => {
+                let errors = Vec::from_iter(self.key_error.clone());
+                (true, Response::Prewrite(PrewriteResponse { region_error, errors, ..Default::default() }))
+            }
             Request::Scan(_) => (false, Response::Scan(Default::default())),
             Request::PessimisticLock(_) => (false, Response::PessimisticLock(Default::default())),
             Request::PessimisticRollback(_) => (false, Response::PessimisticRollback(Default::default())),
@@ -81,7 +91,10 @@ impl State {
             Request::RawPut(_) => (true, Response::RawPut(RawPutResponse { region_error, ..Default::default() })),
             Request::RawBatchPut(_) => (true, Response::RawBatchPut(Default::default())),
             Request::RawDeleteRange(_) => (true, Response::RawDeleteRange(Default::default())),
-            Request::Commit(_) => (true, Response::Commit(CommitResponse { region_error, ..Default::default() })),
+            Request::Commit(_) => (
+                true,
+                Response::Commit(CommitResponse { region_error, error: self.key_error.clone(), ..Default::default() }),
+            ),
             Request::Prewrite(prewrite) => {
                 let response = PrewriteResponse { one_pc_commit_ts: prewrite.try_one_pc.into(), ..Default::default() };
                 (prewrite.try_one_pc, Response::Prewrite(response))
@@ -91,6 +104,10 @@ impl State {
         self.may_be_applied |= applies;
         Incoming::Batched(response)
     }
+}
+
+fn too_old() -> KeyError {
+    KeyError { abort: "older than the GC safe point".to_owned(), ..Default::default() }
 }
 
 impl Cluster for World {
@@ -183,6 +200,11 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
         "scan" => transactions.snapshot_at(1).scan_pages(..).try_collect::<Vec<_>>().await.map(drop),
         "one phase" => write(Mode::OPTIMISTIC).await,
         "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
+        "one commit" | "one commit in two phases" => {
+            let mut txn = transactions.begin(Mode { may_promise: name == "one commit", ..Mode::OPTIMISTIC }).await?;
+            txn.put("k", "v").await?;
+            txn.commit().await.map(drop)
+        }
         "large commit" => {
             let mut txn = transactions.begin(Mode::OPTIMISTIC).await?;
             for (key, value) in large() {
@@ -290,6 +312,22 @@ fn a_rejected_commit_is_undetermined_only_if_it_is_stale() {
     let stale = Some(errorpb::Error { stale_command: Some(Default::default()), ..Default::default() });
     let results = [busy("full"), stale].map(|rejection| run("two phases", State { rejection, ..Default::default() }).0);
     assert!(matches!(results, [Err(Error::TimedOut { .. }), Err(Error::Undetermined(_))]), "{results:?}");
+}
+
+#[test]
+fn a_resent_commit_is_undetermined_if_gc_may_have_deleted_its_record() {
+    let conflict = KeyError { conflict: Some(Default::default()), ..Default::default() };
+    let no_lock = KeyError { txn_lock_not_found: Some(Default::default()), ..Default::default() };
+    for (name, error) in [("one commit", conflict), ("one commit", too_old()), ("one commit in two phases", no_lock)] {
+        for (undetermined_responses, is_below_safe_point, expected) in
+            [(2, true, true), (2, false, false), (0, true, false)]
+        {
+            let key_error = Some(error.clone());
+            let state = State { key_error, undetermined_responses, is_below_safe_point, ..Default::default() };
+            let error = run(name, state).0.unwrap_err();
+            assert_eq!(matches!(error, Error::Undetermined(_)), expected, "{name}: {error}");
+        }
+    }
 }
 
 #[test]
