@@ -39,6 +39,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_millis(250);
 /// A new client waits for so long for schedulers that elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
+/// The longest wait for work that continues at the scheduler. It outlasts a region's failover.
+const GOAL_WAIT: Duration = Duration::from_secs(20);
 /// A failure that took this long was a timeout, and not a refused connection.
 const SILENT_FAILURE: Duration = Duration::from_secs(2);
 /// How often a client that sends through a follower tries the leader again.
@@ -211,6 +213,11 @@ impl Connection {
         self.endpoints.timeout()
     }
 
+    /// Whether requests reach the leader through a follower.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.leader.read().unwrap_or_else(PoisonError::into_inner).is_forwarded
+    }
+
     /// A handle on the current leader; clones share the connection.
     pub(crate) fn leader(&self) -> PdClient<Channel> {
         PdClient::new(self.channel())
@@ -299,7 +306,7 @@ impl Connection {
         loop {
             tokio::time::sleep(FORWARDING_CHECK).await;
             let Some(connection) = connection.upgrade() else { return };
-            if connection.leader.read().unwrap_or_else(PoisonError::into_inner).is_forwarded {
+            if connection.is_forwarded() {
                 connection.refresh().await;
             }
         }
@@ -354,13 +361,19 @@ impl Connection {
             attempts.fetch_add(1, Ordering::Relaxed);
             send(leader, request)
         };
-        let rejection = match self.call(method, request, counted).await {
-            Err(error) if !error.is_transport() && attempts.load(Ordering::Relaxed) > 1 => error,
-            result => return result,
+        let began = Instant::now();
+        let rejection = loop {
+            match self.call(method, request.clone(), &counted).await {
+                // The scheduler has waited already, so this needs no backoff.
+                Err(error)
+                    if error.is_in_progress() && began.elapsed() + CALL_TIMEOUT < self.timeout().min(GOAL_WAIT) => {}
+                Err(error) if !error.is_transport() && attempts.load(Ordering::Relaxed) > 1 => break error,
+                result => return result.map_err(Error::in_doubt),
+            }
         };
         match reached.await {
             Ok(Some(response)) => Ok(response),
-            Err(error) if error.is_transport() => Err(error),
+            Err(error) if error.is_transport() => Err(error.in_doubt()),
             Ok(None) | Err(_) => Err(rejection),
         }
     }

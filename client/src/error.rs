@@ -139,9 +139,24 @@ impl Error {
             | Self::StoreTombstone { .. }
             | Self::StoreRunsElsewhere { .. }
             | Self::StoreNotFound { .. }
-            | Self::Refused { .. }
             | Self::MissingField { .. } => false,
+            Self::Refused { .. } => self.is_in_progress(),
         }
+    }
+
+    /// The error of a change. Its last transient status, such as "not leader", says nothing about earlier attempts.
+    pub(crate) fn in_doubt(mut self) -> Self {
+        if let Self::Status { code, message, .. } = &mut self
+            && transient(*code)
+        {
+            message.push_str("; the request may still take effect, so check before you repeat it");
+        }
+        self
+    }
+
+    /// Whether the scheduler has stopped waiting for a keyspace's creation, which continues.
+    pub(crate) fn is_in_progress(&self) -> bool {
+        matches!(self, Self::Refused { message, .. } if message.contains("is still being created"))
     }
 
     /// Should the connection try the call again by itself? Unlike [`Error::is_retryable`], not where only the caller knows how

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::keyspacepb::LoadKeyspaceResponse;
+use proto::keyspacepb::{KeyspaceState, LoadKeyspaceResponse};
 use proto::memberpb::RemoveResponse;
 use proto::metapb::{Region, StoreState};
 use proto::operatorpb::{
@@ -31,7 +31,7 @@ impl SchedulerClient {
             OperatorKind::MovePeer => format!("move the peer on store {from} to store {to}"),
             _ => return Ok(None),
         };
-        let Some(region) = self.get_region_by_id(request.region_id).await?.and_then(|known| known.region) else {
+        let Some(region) = self.region_by_id(request.region_id).await? else {
             return Ok(None);
         };
         let is_done =
@@ -40,12 +40,45 @@ impl SchedulerClient {
         Ok(is_added.then_some(AddOperatorResponse { header: None, description }))
     }
 
-    pub(crate) async fn merged(&self, source_id: u64, target_id: u64) -> Result<Option<AddOperatorResponse>> {
+    /// For a split or a replacement, which the scheduler would run again. `before` is the region before the request.
+    pub(crate) async fn operator_ran(
+        &self,
+        request: &AddOperatorRequest,
+        before: &Region,
+    ) -> Result<Option<AddOperatorResponse>> {
+        // In this order, so that an operator that ends in between shows in the region.
+        let (operators, now) = (self.list_operators().await?, self.region_by_id(before.id).await?);
+        let Some(now) = now else { return Ok(None) };
+        let peer = |region: &Region| region.peers.iter().find(|it| it.store_id == request.store_id).map(|it| it.id);
+        let (description, is_done) = match request.kind() {
+            OperatorKind::Split => {
+                let ends_sooner =
+                    !now.end_key.is_empty() && (before.end_key.is_empty() || now.end_key < before.end_key);
+                ("split the region".to_owned(), now.start_key > before.start_key || ends_sooner)
+            }
+            _ => {
+                let is_replaced = peer(&now).is_some() && peer(&now) != peer(before);
+                (format!("replace the peer on store {}", request.store_id), is_replaced)
+            }
+        };
+        let is_running = operators.iter().any(|it| {
+            it.region_id == now.id && it.description == description && it.status() == OperatorStatus::Running
+        });
+        Ok((is_done || is_running).then_some(AddOperatorResponse { header: None, description }))
+    }
+
+    /// `source` is that region before the request.
+    pub(crate) async fn merged(&self, source: Option<Region>, target_id: u64) -> Result<Option<AddOperatorResponse>> {
+        let Some(source) = source.filter(|source| source.id != target_id) else { return Ok(None) };
         let description = format!("merge into region {target_id}");
-        Ok(self
-            .has_operator(source_id, &description)
-            .await?
-            .then_some(AddOperatorResponse { header: None, description }))
+        let owner = self.get_region(&source.start_key).await?.and_then(|known| known.region);
+        let is_merged =
+            owner.is_some_and(|it| it.id == target_id) || self.has_operator(source.id, &description).await?;
+        Ok(is_merged.then_some(AddOperatorResponse { header: None, description }))
+    }
+
+    pub(crate) async fn region_by_id(&self, id: u64) -> Result<Option<Region>> {
+        Ok(self.get_region_by_id(id).await?.and_then(|known| known.region))
     }
 
     /// Whether the region's latest operator with this description runs or has succeeded.
@@ -90,7 +123,8 @@ impl SchedulerClient {
         let found = self.keyspaces().await?.into_iter().find(|keyspace| {
             keyspace.name == name
                 && id.is_none_or(|id| id == keyspace.id)
-                && config.iter().all(|(key, value)| keyspace.config.get(key) == Some(value))
+                && keyspace.state() == KeyspaceState::Enabled
+                && keyspace.config == config
         });
         Ok(found.map(|keyspace| LoadKeyspaceResponse { header: None, keyspace: Some(keyspace) }))
     }

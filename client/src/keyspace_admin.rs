@@ -55,7 +55,7 @@ impl SchedulerClient {
     /// Creates a keyspace, and waits until it is usable. Without an `id`, the scheduler chooses one.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the request is invalid, the name or id is taken, or the creation has not finished in time.
+    /// [`Error::Refused`] if the request is invalid, the name or id is taken, or the creation has not finished in 20 s.
     /// In the last case it continues, and the same call waits for it again.
     pub async fn create_keyspace(
         &self,

@@ -76,8 +76,8 @@
 //! A raw write that gets no response is sent again, and takes effect at most once. Before cluster format 7 it can be
 //! applied twice, and a compare-and-swap is therefore not resent.
 //!
-//! Dropping the future of a commit or a raw write leaves its result undetermined too. Before you repeat an operation
-//! that is not idempotent, read the data. A transaction can also [`insert`](client_core::Transaction::insert) a key
+//! Dropping the future of a commit or a raw write leaves its result undetermined too. It may take effect later, so a
+//! read does not settle it. To repeat a transaction safely, [`insert`](client_core::Transaction::insert) a key
 //! that is unique to the operation, so that at most one attempt commits.
 //!
 //! # Retries and timeouts

@@ -1,5 +1,7 @@
 //! `operatorpb.Operators`: manual scheduling, store administration and the scheduling settings.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use proto::metapb::{Leadership, Store, StoreLabel};
 use proto::operatorpb::operators_client::OperatorsClient;
 use proto::operatorpb::*;
@@ -32,7 +34,20 @@ impl SchedulerClient {
     /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn add_operator(&self, request: AddOperatorRequest) -> Result<String> {
         let request = AddOperatorRequest { header: self.connection.header(), ..request };
-        let send = |_, request| async move { self.connection.operators().add_operator(request).await };
+        let before = &match request.kind() {
+            OperatorKind::Split | OperatorKind::ReplacePeer => self.region_by_id(request.region_id).await?,
+            _ => None,
+        };
+        let was_sent = &AtomicBool::new(false);
+        let send = |_, request| async move {
+            if let Some(before) = before.as_ref().filter(|_| was_sent.swap(true, Ordering::Relaxed)) {
+                let first = self.operator_ran(&request, before).await;
+                if let Some(response) = first.map_err(|error| Status::unavailable(error.to_string()))? {
+                    return Ok(Response::new(response));
+                }
+            }
+            self.connection.operators().add_operator(request).await
+        };
         let reached = Box::pin(self.operator_added(&request));
         Ok(self.connection.call_for_goal("AddOperator", request.clone(), send, reached).await?.description)
     }
@@ -110,7 +125,7 @@ impl SchedulerClient {
     pub async fn merge_regions(&self, source_id: u64, target_id: u64) -> Result<String> {
         let request = MergeRegionsRequest { header: self.connection.header(), source_id, target_id };
         let send = |_, request| async move { self.connection.operators().merge_regions(request).await };
-        let reached = Box::pin(self.merged(source_id, target_id));
+        let reached = Box::pin(self.merged(self.region_by_id(source_id).await?, target_id));
         Ok(self.connection.call_for_goal("MergeRegions", request, send, reached).await?.description)
     }
 

@@ -6,11 +6,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use proto::featurepb::{GetFeaturesRequest, features_client::FeaturesClient};
 use proto::format;
 use tokio::sync::OnceCell;
 use tonic::Code;
 
 use crate::BoxFuture;
+use crate::connection::CALL_TIMEOUT;
 use crate::error::{Error, Result};
 use crate::scheduler_client::SchedulerClient;
 
@@ -26,8 +28,11 @@ struct Reading {
 }
 
 impl Reading {
-    fn take(scheduler: &SchedulerClient) -> BoxFuture<'_, Result<Self>> {
+    fn take(scheduler: &SchedulerClient, had_sessions: bool) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
+            if !had_sessions && is_behind_old_follower(scheduler).await? {
+                return Ok(Self { time: None, taken_at: Instant::now() });
+            }
             let time = match tokio::try_join!(scheduler.get_features(), scheduler.cluster_time()) {
                 Ok((features, time)) => (features.format >= format::WRITE_SESSIONS).then_some(time),
                 // Earlier releases show the features only to operators.
@@ -37,6 +42,19 @@ impl Reading {
             Ok(Self { time, taken_at: Instant::now() })
         })
     }
+}
+
+/// A follower of an earlier release forwards clients' requests to the leader, but not `GetFeatures`.
+async fn is_behind_old_follower(scheduler: &SchedulerClient) -> Result<bool> {
+    let connection = &scheduler.connection;
+    if !connection.is_forwarded() {
+        return Ok(false);
+    }
+    // This waits out an election, which would look the same.
+    scheduler.is_bootstrapped().await?;
+    let (mut follower, header) = (FeaturesClient::new(connection.channel()), connection.header());
+    let response = tokio::time::timeout(CALL_TIMEOUT, follower.get_features(GetFeaturesRequest { header })).await;
+    Ok(matches!(response, Ok(Err(status)) if status.code() == Code::Unavailable))
 }
 
 fn lock(reading: &Mutex<Reading>) -> MutexGuard<'_, Reading> {
@@ -50,7 +68,7 @@ impl SessionClock {
     /// The cluster time, if the cluster has sessions.
     pub(crate) async fn time(&self, scheduler: &SchedulerClient) -> Result<Option<Duration>> {
         let first = || async {
-            let reading = Arc::new(Mutex::new(Reading::take(scheduler).await?));
+            let reading = Arc::new(Mutex::new(Reading::take(scheduler, false).await?));
             tokio::spawn(refresh(Arc::downgrade(&reading), scheduler.clone()));
             Ok::<_, Error>(reading)
         };
@@ -65,8 +83,9 @@ async fn refresh(reading: Weak<Mutex<Reading>>, scheduler: SchedulerClient) {
     loop {
         tokio::time::sleep(FORMAT_CHECK).await;
         let Some(reading) = reading.upgrade() else { return };
+        let had_sessions = lock(&reading).time.is_some();
         if is_due(&lock(&reading))
-            && let Ok(next) = Reading::take(&scheduler).await
+            && let Ok(next) = Reading::take(&scheduler, had_sessions).await
         {
             *lock(&reading) = next;
         }

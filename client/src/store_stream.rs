@@ -91,7 +91,9 @@ impl Waiting {
     fn fail(&self, status: &Status) {
         let (mut in_flight, reason) = (self.lock(), status.message());
         let is_unsent = status.metadata().contains_key(proto::WAS_DRAINED);
-        let is_too_large = matches!(status.code(), Code::ResourceExhausted | Code::OutOfRange)
+        // An earlier release also ends a stream for its quota while it applies the requests that it has accepted.
+        let exceeds_quota = status.code() == Code::ResourceExhausted && is_unsent;
+        let is_too_large = (exceeds_quota || status.code() == Code::OutOfRange)
             && !status.metadata().contains_key(proto::IS_TRANSIENT);
         // If any request is too large, then the largest is. Smaller ones may have been applied.
         let largest = in_flight.replies.iter().map(|(_, reply)| reply.size).fold(MESSAGE_BYTES + 1, usize::max);
@@ -284,6 +286,15 @@ mod tests {
     use proto::kvrpcpb::RawPutRequest;
 
     use super::*;
+
+    #[test]
+    fn the_quota_of_an_earlier_release_leaves_a_large_request_in_doubt() {
+        let (waiting, (to, mut response)) = (Waiting::default(), oneshot::channel());
+        waiting.lock().replies.insert(Reply { to, size: 7 << 20 });
+        waiting.fail(&Status::resource_exhausted("no memory"));
+        let error = response.try_recv().unwrap().unwrap_err();
+        assert!(!error.is_final && !error.is_unsent, "{error:?}");
+    }
 
     #[test]
     fn abandoned_calls_on_a_stalled_stream_are_bounded_in_bytes() {

@@ -38,6 +38,7 @@ impl Ctl {
     /// The scheduler, which names the obstacle; [`Error::NotDone`] if the merge failed, or is still running after two
     /// minutes.
     pub async fn merge(&self, source_id: u64, target_id: u64) -> Result<Output> {
+        let source = self.scheduler.get_region_by_id(source_id).await?.and_then(|known| known.region);
         let mut what = self.scheduler.merge_regions(source_id, target_id).await?;
         // Longer than the scheduler waits for the stores, so that its timeout is reported as one.
         let end = Instant::now() + 2 * PATIENCE;
@@ -45,7 +46,20 @@ impl Ctl {
             let operators = self.scheduler.list_operators().await?;
             let own = operators.into_iter().find(|known| known.region_id == source_id && known.description == what);
             let Some(own) = own else {
-                break ("outcome unknown, because the scheduler leader changed", String::new());
+                // A new scheduler leader knows no merges, and may need a while to learn of the regions' leaders.
+                let resubmitted = self.scheduler.merge_regions(source_id, target_id).await;
+                if let Some(source) = &source
+                    && let Some(known) = self.scheduler.get_region(&source.start_key).await?
+                    && known.region.is_some_and(|owner| owner.id == target_id)
+                {
+                    return Ok(standing(source_id, what, OperatorStatus::Success));
+                }
+                if Instant::now() >= end {
+                    let cause = resubmitted.err().map(|error| error.to_string()).unwrap_or_default();
+                    break ("outcome unknown, because the scheduler leader changed", cause);
+                }
+                tokio::time::sleep(PAUSE).await;
+                continue;
             };
             match own.status() {
                 OperatorStatus::Success => return Ok(standing(source_id, what, OperatorStatus::Success)),

@@ -20,7 +20,7 @@ use crate::{Link, ports};
 pub struct Proxy {
     addr: String,
     cut: watch::Sender<Arc<Cut>>,
-    hold: watch::Sender<Option<(Direction, BTreeSet<u16>)>>,
+    hold: watch::Sender<Option<Held>>,
     accepted: Arc<AtomicUsize>,
     task: AbortHandle,
 }
@@ -35,8 +35,22 @@ pub enum Direction {
     Responses,
 }
 
-/// The direction that is held in the connections from these ports.
-type Hold = watch::Receiver<Option<(Direction, BTreeSet<u16>)>>;
+/// One direction of the connections from some ports.
+struct Held {
+    direction: Direction,
+    ports: BTreeSet<u16>,
+    /// Data passes until some contains these bytes.
+    trigger: &'static [u8],
+}
+
+impl Held {
+    fn stops(&self, direction: Direction, data: &[u8]) -> bool {
+        self.direction == direction
+            && (self.trigger.is_empty() || data.windows(self.trigger.len()).any(|bytes| bytes == self.trigger))
+    }
+}
+
+type Hold = watch::Receiver<Option<Held>>;
 
 /// The processes that are cut off.
 #[derive(Default)]
@@ -98,8 +112,17 @@ impl Proxy {
 
     /// Holds back one direction of this process's open connections, as packet loss does. New connections work.
     pub fn hold(&self, direction: Direction) {
+        self.hold_from(direction, b"");
+    }
+
+    /// Like [`hold`](Self::hold), from the first response on that contains these words.
+    pub fn lose_response_with(&self, words: &'static str) {
+        self.hold_from(Direction::Responses, words.as_bytes());
+    }
+
+    fn hold_from(&self, direction: Direction, trigger: &'static [u8]) {
         let port = self.addr.parse::<std::net::SocketAddr>().expect("the address of a socket").port();
-        self.hold.send_replace(Some((direction, source_ports(&[std::process::id()], port))));
+        self.hold.send_replace(Some(Held { direction, ports: source_ports(&[std::process::id()], port), trigger }));
     }
 
     /// Delivers what was held back, even if its sender has given up.
@@ -171,9 +194,9 @@ async fn copy_unless_held(
     loop {
         let read = from.read(&mut buffer).await;
         let is_free = hold.wait_for(|hold| {
-            let held = hold.as_ref().filter(|(_, ports)| ports.contains(&port));
+            let held = hold.as_ref().filter(|held| held.ports.contains(&port));
             was_held |= held.is_some();
-            held.is_none_or(|(held, _)| *held != direction)
+            held.is_none_or(|held| !held.stops(direction, &buffer[..*read.as_ref().unwrap_or(&0)]))
         });
         is_free.await.map(drop).map_err(std::io::Error::other)?;
         return match read {

@@ -59,7 +59,16 @@ impl Marker {
 
     pub(super) async fn finish(&self, target: &impl Target) -> Result<()> {
         target.set_marker(&self.receipt_name(), Some(&self.description)).await?;
-        self.remove(target).await
+        self.remove(target).await.map_err(|error| match error {
+            Error::Cluster { reason, is_retryable } => {
+                let reason = format!(
+                    "all data is restored, but the restore's marker may remain ({reason}). If the next run finds that \
+                     the target is not empty, nothing more is needed"
+                );
+                Error::Cluster { reason, is_retryable }
+            }
+            error => error,
+        })
     }
 
     /// Whether any run has finished this restore.

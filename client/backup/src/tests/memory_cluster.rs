@@ -27,6 +27,8 @@ pub(super) struct Inner {
     pub(super) keys_written: u64,
     /// After this many pages and writes, all further ones fail.
     pub(super) requests_left: Option<u64>,
+    /// The removal of an existing marker takes effect, but fails.
+    pub(super) loses_removal_responses: bool,
     /// Whether every third page or write times out.
     pub(super) is_flaky: bool,
     /// Whether garbage collection passes every timestamp during the next scan, as if a hold had expired.
@@ -305,11 +307,12 @@ impl Target for MemoryCluster {
     }
 
     async fn set_marker(&self, name: &str, description: Option<&str>) -> Result<()> {
-        let markers = &mut self.state().markers;
-        match description {
-            Some(text) => markers.insert(name.to_owned(), text.to_owned()),
-            None => markers.remove(name),
-        };
+        let mut state = self.state();
+        if let Some(text) = description {
+            state.markers.insert(name.to_owned(), text.to_owned());
+        } else if state.markers.remove(name).is_some() && state.loses_removal_responses {
+            return Err(Error::Cluster { reason: "no response".to_owned(), is_retryable: true });
+        }
         Ok(())
     }
 }

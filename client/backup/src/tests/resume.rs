@@ -261,3 +261,12 @@ async fn a_backup_reports_an_unfinished_restore() {
         assert_eq!(notes.0.lock().unwrap().matches("unfinished restore (backup 1 in").count(), warnings);
     }
 }
+
+#[tokio::test]
+async fn a_restore_that_fails_only_to_remove_its_marker_says_that_it_is_complete() {
+    let (source, target, (_, destination)) = (sample(), MemoryCluster::new(2), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    target.state().loses_removal_responses = true;
+    assert_fails(restore(&target, &destination, &everything()).await, "all data is restored");
+    assert_eq!(target.data(), source.data());
+}

@@ -184,7 +184,13 @@ impl<C: SafePoints> Attempt<'_, C> {
         }
         let unconfirmed = self.rewrite_and_open(&self.own, &self.range).await?;
         self.verify(unconfirmed).await?;
-        self.release_records().await?;
+        self.release_records().await.map_err(|error| {
+            Error::Undetermined(format!(
+                "the range is reverted at {}, but the flashback's service may still hold GC back ({error}). Remove it \
+                 with `tinykv-ctl gc remove`; another flashback would also revert the newer writes",
+                self.own.commit_ts
+            ))
+        })?;
         Ok(self.own.commit_ts)
     }
 

@@ -22,6 +22,9 @@ use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::Sender;
 use crate::{Cluster, Pair};
 
+/// Passing this many decided transactions at once is work for which a read gets a new timeout.
+const MANY_TRANSACTIONS: usize = 16;
+
 /// Transactions whose locks are no obstacle.
 #[derive(Clone, Default)]
 struct Passed {
@@ -175,6 +178,10 @@ impl<C: Cluster> Snapshot<C> {
             }
         }
         let (decided, open): (Vec<_>, _) = blockers.into_iter().partition(Blocker::is_decided);
+        // Each transaction is passed only once, so this is progress through a long run of dead ones.
+        if decided.len() >= MANY_TRANSACTIONS {
+            budget.begin_step(self.sender.cluster().now());
+        }
         for Blocker { locks, fate } in decided {
             // For the next readers, who repeat this if it fails.
             let (sender, mut budget) = (self.sender.clone(), self.sender.budget());

@@ -144,3 +144,12 @@ fn a_repetition_without_its_record_does_not_inherit_from_itself() {
     }
     assert_eq!(case.read(&KEYS, flashback.result.expect("the takeover ends").unwrap()), "1113");
 }
+
+#[test]
+fn a_flashback_that_fails_only_to_remove_its_record_advises_no_repetition() {
+    let case = Case::new();
+    case.world.state().rejects_releases = true;
+    let error = case.flashback(RANGE, case.versions[0]).finish().unwrap_err().to_string();
+    assert!(error.contains("the range is reverted") && !error.contains("repeat"), "{error}");
+    assert!(case.holds_version());
+}

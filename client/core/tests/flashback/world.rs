@@ -38,6 +38,7 @@ pub struct State {
     pub requested_safe_point: u64,
     /// The target of a GC run in progress. No new hold may be below it.
     pub announced: u64,
+    pub rejects_releases: bool,
     /// The next response of a store is lost.
     pub loses_response: bool,
     /// Closed regions admit no lock resolution, as in earlier releases.
@@ -291,7 +292,9 @@ impl SafePoints for World {
         next_step().await;
         let mut state = self.state();
         let lowest = state.safe_point.max(state.announced);
-        if ttl_seconds == 0 {
+        if ttl_seconds == 0 && state.rejects_releases {
+            return Err(Unreachable { is_final: true, ..Unreachable::unsent("the disk is full") });
+        } else if ttl_seconds == 0 {
             state.barriers.remove(service);
         } else if ts >= lowest {
             state.barriers.insert(service.to_owned(), ts);

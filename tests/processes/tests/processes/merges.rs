@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use client::{Mode, TxnClient};
 use futures_util::TryStreamExt;
-use test_cluster::ctl::{ctl, run};
+use test_cluster::ctl::{ctl, run, tool};
 use test_cluster::wait::{wait_true, wait_until};
 use test_cluster::{Cluster, Options, TIMEOUT};
 
 use crate::bank;
 use crate::change_feed::Replica;
 use crate::disk_space::{disk_use, fill, wait_until_empty};
+use crate::own_client::one_store;
 
 const BOUND: Duration = Duration::from_secs(180);
 const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"768KiB\"\nregion-split-size = \"256KiB\"\n\
@@ -172,4 +173,35 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     raw.put("z", "last").await.expect("raw put");
     assert_eq!(official.scan("y".to_owned().."zz".to_owned(), 10).await.expect("official scan").len(), 1);
     cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn region_merge_outlasts_a_restart_of_the_scheduler() {
+    let mut cluster = Cluster::start_with(one_store()).await;
+    let scheduler = cluster.scheduler_client().await;
+    wait_until("the cluster format to rise", TIMEOUT, || async {
+        let features = scheduler.get_features().await.map_err(|error| error.to_string())?;
+        if features.format == proto::format::CURRENT { Ok(()) } else { Err(format!("{features:?}")) }
+    })
+    .await;
+    run(&cluster, &["region", "split", "m"]);
+    wait_for_regions(&cluster, |count| count == 3).await;
+    let ids = [cluster.locate(b"a").await, cluster.locate(b"n").await].map(|located| located.region.id.to_string());
+
+    cluster.kill_store(0);
+    let mut merge = tool();
+    merge.args(["--scheduler", cluster.scheduler_addr(), "region", "merge"]).args(ids);
+    let merge = tokio::task::spawn_blocking(move || merge.output().unwrap());
+    wait_until("the merge to start", TIMEOUT, || async {
+        let operators = run(&cluster, &["scheduler", "operators"]);
+        if operators.contains("merge into") { Ok(()) } else { Err(operators) }
+    })
+    .await;
+    cluster.kill_scheduler();
+    cluster.start_scheduler().await;
+    cluster.start_store(0);
+    let output = merge.await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(cluster.regions().await.len(), 2);
 }

@@ -27,7 +27,7 @@ pub(crate) async fn connect_with_defaults(cluster: &Cluster) -> Client {
     Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
 }
 
-fn one_store() -> Options {
+pub(crate) fn one_store() -> Options {
     Options::default().stores(1).scheduler_args(["--manual", "--max-replicas", "1"].map(str::to_owned).to_vec())
 }
 

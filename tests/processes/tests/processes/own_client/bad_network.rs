@@ -6,6 +6,7 @@ use client::{CallError, Client, Mode, Security};
 use futures_util::future::try_join_all;
 use proto::kvrpcpb::SplitRegionRequest;
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
+use proto::pdpb::OperatorStatus;
 use test_cluster::proxy::Direction;
 use test_cluster::wait::{retry, wait_until};
 use test_cluster::{Cluster, Member, Options, TIMEOUT};
@@ -98,7 +99,11 @@ async fn administrative_calls_whose_responses_are_lost_succeed() {
     };
     let split = SplitRegionRequest { split_keys: vec!["m".into()], ..Default::default() };
     let parts = client.split_region(b"", &split).await.unwrap();
-    retry("the merge to start", || lossy().merge_regions(parts[0].id, parts[1].id)).await;
+    retry("the merge to start", || {
+        cluster.proxy(Member::Scheduler(leader)).lose_response_with("merge into");
+        client.scheduler().merge_regions(parts[0].id, parts[1].id)
+    })
+    .await;
     retry("the merge", || async { if cluster.regions().await.len() == 2 { Ok(()) } else { Err("not yet") } }).await;
 
     let region = cluster.locate(b"").await.region;
@@ -110,7 +115,7 @@ async fn administrative_calls_whose_responses_are_lost_succeed() {
     assert_eq!(client.scheduler().get_operator(region.id).await.unwrap().0, description);
     wait_until("the move", TIMEOUT, || async {
         let (_, status) = client.scheduler().get_operator(region.id).await.unwrap();
-        if status == proto::pdpb::OperatorStatus::Success { Ok(()) } else { Err(format!("{status:?}")) }
+        if status == OperatorStatus::Success { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
     client.scheduler().add_operator(request.clone()).await.unwrap_err();
@@ -137,4 +142,65 @@ async fn administrative_calls_whose_responses_are_lost_succeed() {
     let (members, leading) = client.scheduler().get_members().await.unwrap();
     let follower = members.iter().find(|member| member.member_id != leading.as_ref().unwrap().member_id).unwrap();
     lossy().remove_scheduler(follower.member_id).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_split_or_a_replacement_whose_response_is_lost_starts_one_operator() {
+    let cluster = Cluster::start_with_proxies(Options::default()).await;
+    let client = cluster.client().await;
+    client.raw().batch_put(pairs(0..1000)).await.unwrap();
+    for (kind, words) in [(OperatorKind::ReplacePeer, "replace the peer"), (OperatorKind::Split, "split the region")] {
+        let region = cluster.locate(b"0").await.region;
+        let (region_id, store_id) = (region.id, region.peers[2].store_id);
+        let request = AddOperatorRequest { region_id, kind: kind as i32, store_id, ..Default::default() };
+        let scheduler = client.scheduler();
+        cluster.proxy(Member::Scheduler(0)).lose_response_with(words);
+        let description = scheduler.add_operator(request).await.unwrap();
+        let mut started = scheduler.list_operators().await.unwrap();
+        started.retain(|operator| operator.description == description);
+        assert_eq!(started.len(), 1, "{started:?}");
+        wait_until("the operator's end", TIMEOUT, || async {
+            let (_, status) = scheduler.get_operator(region_id).await.unwrap();
+            if status == OperatorStatus::Success { Ok(()) } else { Err(format!("{status:?}")) }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_keyspace_creation_outlasts_the_schedulers_wait() {
+    let mut cluster = Cluster::start_with(one_store()).await;
+    test_cluster::ctl::create_keyspace(&cluster, "first").await;
+    let scheduler = cluster.scheduler_client().await;
+    cluster.kill_store(0);
+    let creation = tokio::spawn(async move { scheduler.create_keyspace("shop", Default::default(), None).await });
+    let impatient = test_cluster::ctl::ctl(&cluster, &["--timeout", "5", "keyspace", "create", "other"]);
+    assert!(String::from_utf8_lossy(&impatient.stderr).contains("is still being created"), "{impatient:?}");
+    cluster.start_store(0);
+    assert_eq!(creation.await.unwrap().unwrap().name, "shop");
+
+    let scheduler = cluster.scheduler_client().await;
+    cluster.kill_scheduler();
+    let error = scheduler.create_keyspace("late", Default::default(), None).await.unwrap_err().to_string();
+    assert!(error.contains("may still take effect"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_transactions_heartbeats_overtake_its_clients_upload() {
+    let cluster = Cluster::start_with_proxies(one_store()).await;
+    cluster.proxy(Member::Store(0)).slow_down(128 << 10, Duration::ZERO);
+    let client = cluster.client().await;
+    let mut txn = client.transactions().begin(Mode::PESSIMISTIC).await.unwrap();
+    txn.put("k", "v").await.unwrap();
+    let (raw, before) = (client.raw(), served(&cluster, "KvTxnHeartBeat").await);
+    let heartbeats = retry("three heartbeats", || async {
+        if served(&cluster, "KvTxnHeartBeat").await >= before + 3 { Ok(()) } else { Err("not yet") }
+    });
+    tokio::select! {
+        ended = raw.batch_put((0..16).map(|key| (key.to_string(), vec![0; 256 << 10]))) => panic!("{ended:?}"),
+        () = heartbeats => {}
+    }
 }
