@@ -86,7 +86,8 @@ impl<E: Engine> Cluster<E> {
                 false if self.cluster_format() < proto::format::FOURTH => {
                     "a scheduler recovery would discard all history"
                 }
-                false => "reads of often locked keys stay slow",
+                false if self.cluster_format() < proto::format::SIXTH => "reads of often locked keys stay slow",
+                false => "a resent raw write can be applied twice",
             };
             problems.push(HealthProblem::new(
                 Kind::UpgradeIncomplete,

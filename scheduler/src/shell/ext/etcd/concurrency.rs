@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Etcd, EtcdService};
 use crate::ext::etcd::keys;
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::quota::{Client, Reservation};
 use crate::shell::streams::Answers;
@@ -74,8 +75,10 @@ impl<E: Engine> Drop for Waiter<E> {
             let (node, key) = (self.node.clone(), self.key.clone());
             runtime.spawn(async move {
                 let leave = || node.etcd.contenders.leave(&key, false);
-                // If the wait or the release fails, the key expires with its lease.
-                if node.queue_for_etcd(|etcd| Ok(leave().then(|| release(etcd, &key)))).await.is_err() {
+                // Overload may have cancelled the request, and must not leave its key to become the owner.
+                let _permit = node.lanes.enter_without_timeout(Lane::Etcd).await;
+                // If the release fails, the key expires with its lease.
+                if node.with_etcd(|etcd, _| Ok(leave().then(|| release(etcd, &key)))).is_err() {
                     leave();
                 }
             });
