@@ -11,6 +11,7 @@ use std::{
 
 use proto::{
     eraftpb::MessageType,
+    extpb::WriteId,
     format,
     kvrpcpb::{self, GetRequest, Mutation, Op, PessimisticLockRequest},
     metapb::{Peer, Region},
@@ -24,7 +25,7 @@ use raftstore::{
 use storage::{
     Cf, Reader,
     mvcc::Key,
-    raw::{Limits, Unlimited},
+    raw::{Limits, RawStore, Unlimited},
     txn::TxnStore,
 };
 
@@ -347,6 +348,20 @@ fn no_lock_is_granted_after_prepare_merge_is_proposed() {
     pair.assert_merged();
     let kv = &pair.cluster.store(1).engines.kv;
     assert_eq!([b"a", b"b"].map(|key| kv.get(Cf::Lock, Key::new(key).encoded()).unwrap().is_some()), [true, false]);
+}
+
+#[test]
+fn the_merged_region_recognises_a_write_that_its_source_has_applied() {
+    let (mut pair, mut id) = (Pair::new(Config::default()), WriteId::default());
+    (id.session, id.call, id.stamp) = (1, 1, 1);
+    let storage = RaftStorage::new(router(&pair.cluster, pair.leader).clone());
+    let raw = RawStore::new(storage, Limits::default(), Arc::new(|| 1)).for_write(id);
+    let swap = async |context| raw.compare_and_swap(&context, "", "b".into(), "mine".into(), None, 0).await.unwrap();
+    assert!(pair.run(swap(pair.context(&pair.source))).succeeded);
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    let merged = pair.assert_merged();
+    assert!(pair.run(swap(pair.context(&merged))).succeeded, "a second comparison would find the first one's value");
 }
 
 #[test]

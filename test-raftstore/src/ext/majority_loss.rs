@@ -43,6 +43,7 @@ impl Simulation {
         if lost.is_empty() {
             return Ok(());
         }
+        self.check_history()?;
         for damage in self.stores.values_mut().filter_map(|store| store.ext.damage.as_mut()) {
             damage.until = Some(self.clock.now());
         }

@@ -99,8 +99,9 @@ impl HistoryCheck {
             let truth = Truth { commits: &commits, scope };
             let mut decided = History::default();
             for txn in history.transactions().filter(|txn| claims.scopes[&txn.client] == scope) {
-                let told = self.outcomes.get(&txn.start_ts).unwrap_or(&txn.told);
-                decided.begin(Transaction { told: [truth.check_transaction(txn, told)?].into(), ..txn.clone() });
+                let mut told = self.outcomes.get(&txn.start_ts).unwrap_or(&txn.told).clone();
+                told.extend(desk.failed.borrow().contains(&txn.start_ts).then_some(Fate::RolledBack));
+                decided.begin(Transaction { told: [truth.check_transaction(txn, &told)?].into(), ..txn.clone() });
             }
             truth.check_real_time(&decided)?;
             sharing::check(&decided, &desk.shares.borrow())?;
@@ -149,7 +150,8 @@ impl Truth<'_> {
     fn check_transaction(&self, txn: &Transaction, told: &BTreeSet<Fate>) -> Result<Fate, Violation> {
         txn.reads.iter().try_for_each(|read| self.check_read(read, &[txn]))?;
         let Some(&commit_ts) = self.commits.commit_ts.get(&txn.start_ts).and_then(BTreeSet::first) else {
-            return match txn.acknowledged.is_some() && !txn.writes.is_empty() {
+            let is_reported = txn.acknowledged.is_some() || matches!(told.first(), Some(Fate::Committed(_)));
+            return match is_reported && !txn.writes.is_empty() {
                 true => Err(broken("A-SUCCESS", "an acknowledged transaction was never committed".to_owned(), &[txn])),
                 false => Ok(Fate::RolledBack),
             };

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -243,6 +243,10 @@ pub struct Desk {
     pub(super) violation: RefCell<Option<(&'static str, String)>>,
     /// The command that each client has sent last, and the region it went to.
     last_sent: RefCell<BTreeMap<u64, (&'static str, u64)>>,
+    /// The transactions whose own client has reported a failure. Unlike a resolver, it may not be misled by GC.
+    pub(crate) failed: RefCell<BTreeSet<u64>>,
+    /// Whether the own client's messages to and from the scheduler can be lost or late.
+    pub(super) has_delays: Cell<bool>,
     /// No more transactions are to be begun.
     is_closed: Cell<bool>,
     /// Workloads run the clients, the stores' GC and expiry jobs, and the check of the history. The safe points are

@@ -122,6 +122,7 @@ impl Simulation {
             self.ext.transactions.desk.gc.tell(service.commands.safe_point());
         }
         self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
+        self.ext.transactions.desk.has_delays.set(self.has_delays());
         stages::reset();
         self.ext.transactions.tasks.poll(task);
         let stage = stages::collect(&mut Default::default());

@@ -169,7 +169,10 @@ impl Workload {
         let writers = history.transactions().filter(|txn| txn.writes.contains_key(&self.counter) && txn.is_committed());
         let (count, last) = (writers.count() as i64, history.transactions().next_back());
         let read = last.and_then(|last| last.reads.iter().find(|read| read.key == self.counter).zip(Some(last)));
-        let Some((read, last)) = read else { return Ok(()) };
+        let Some((read, last)) = read else {
+            let what = "the last transaction has not read the counter".to_owned();
+            return if count == 0 { Ok(()) } else { Err(broken("T-COUNT", what, &[])) };
+        };
         let counted = number(&read.value, 0);
         if counted == count {
             return Ok(());

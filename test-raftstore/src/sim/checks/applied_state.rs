@@ -16,7 +16,7 @@ use storage::{Cf, Cursor, Engine, Reader};
 
 use crate::sim::disk::SimDisk;
 
-/// A value's head is unique in a run; its padding need not be hashed.
+/// A value's head is unique in a run; its padding is hashed only in the final comparison.
 const HASHED_BYTES: usize = 64;
 
 /// The data of a region at an applied index.
@@ -43,7 +43,7 @@ impl AppliedStates {
         let snapshot = kv.snapshot();
         let state = snapshot.get(Cf::Raft, &keys::apply_state(region.id)).ok().flatten();
         let Some(state) = state.and_then(|value| RaftApplyState::decode(value).ok()) else { return Ok(None) };
-        let mut sum = summarize(&snapshot, region);
+        let mut sum = summarize_heads(&snapshot, region, HASHED_BYTES);
         sum.digest ^= digest_of_sessions(&snapshot, region.id);
         let now = AppliedState { sum, store };
         let first = *self.first.entry((region.id, state.applied_index)).or_insert(now);
@@ -88,6 +88,10 @@ pub(crate) struct Summary {
 }
 
 pub(crate) fn summarize(reader: &impl Reader, region: &Region) -> Summary {
+    summarize_heads(reader, region, usize::MAX)
+}
+
+fn summarize_heads(reader: &impl Reader, region: &Region, hashed_bytes: usize) -> Summary {
     let upper = (!region.end_key.is_empty()).then_some(region.end_key.as_ref());
     let (mut hasher, mut bytes, mut keys) = (FxHasher::default(), 0, 0);
     for cf in Cf::DATA {
@@ -96,7 +100,7 @@ pub(crate) fn summarize(reader: &impl Reader, region: &Region) -> Summary {
         while cursor.valid() {
             let value = cursor.value();
             hasher.write(cursor.key());
-            hasher.write(&value[..value.len().min(HASHED_BYTES)]);
+            hasher.write(&value[..value.len().min(hashed_bytes)]);
             hasher.write_usize(value.len());
             bytes += (cursor.key().len() + value.len()) as u64;
             keys += 1;

@@ -2,6 +2,9 @@
 //!
 //! It runs in every seed, whichever features were drawn. It ends with a GC run, which resolves all locks, so that the
 //! commit log is complete when the history is checked.
+//!
+//! Invariant L-CALL: once the scope has served a backup, no call reaches its default timeout, and one of any set of
+//! concurrent commits succeeds.
 
 use std::time::Duration;
 
@@ -9,10 +12,12 @@ use client_core::{Error, Maintenance, RawClient, Result};
 
 use super::super::run::{private_keys, span};
 use super::{Client, backup, feed, flashback, gc, transactions};
+use crate::show::Show;
 
 /// `has_lost_state` says that stores or the scheduler have lost data, after which an administrator has to clean up.
 pub(super) async fn run(client: &mut Client, has_lost_state: bool) {
     let keys = client.run.keys.clone();
+    client.process.use_defaults();
     if has_lost_state {
         client.repeat("clean-up", clean_up).await;
     }
@@ -22,9 +27,13 @@ pub(super) async fn run(client: &mut Client, has_lost_state: bool) {
     };
     let start = client.repeat("hold", hold).await;
     client.repeat("backup", async |client| backup::copy(client, start).await).await;
+    client.must_be_served = !has_lost_state;
     let value = client.repeat("write", async |client| transactions::write(client, &keys).await).await;
     let version = client.now().await;
     client.repeat("write", async |client| transactions::write(client, &keys).await).await;
+    if client.must_be_served {
+        transactions::contend(client).await;
+    }
     let end = client.repeat("flashback", async |client| flashback::request(client, &keys, version).await).await;
     backup::expect_everywhere(client, &keys, &value, "a flashback").await;
     client.repeat("feed", async |client| feed::watch(client, &keys, &mut { start }, end, 0).await).await;
@@ -52,9 +61,13 @@ async fn clean_up(client: &mut Client) -> Result<()> {
 async fn raw_requests(client: &mut Client) -> Result<()> {
     let (raw, keys) = (RawClient::new(client.process.sender.clone()), private_keys(client.process.client, 0));
     raw.delete_range(span(&keys)).await?;
-    raw.compare_and_swap(keys[0].clone(), None, "swapped").await?;
+    let swap = raw.compare_and_swap(keys[0].clone(), None, "swapped").await?;
     raw.put_with_ttl(keys[1].clone(), "left for the expiry job", 1).await?;
-    raw.batch_get(keys).await.map(drop)
+    let found = raw.batch_get(keys.clone()).await?;
+    let is_right = swap.is_done && found.first() == Some(&(keys[0].clone(), "swapped".into())) && found.len() <= 2;
+    // Otherwise an earlier attempt may have timed out, and may still take effect.
+    client.require("A-SUCCESS", is_right || !client.must_be_served, || format!("{swap:?} left {}", found.show()));
+    Ok(())
 }
 
 async fn collect(client: &Client, wanted: u64) -> Result<()> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use client_core::{Cluster, Error, Maintenance, Pair, Result};
+use client_core::{Error, Maintenance, Pair, Result};
 use futures_util::TryStreamExt;
 use storage::mvcc::timestamp;
 
@@ -25,6 +25,8 @@ pub(super) struct Client {
     /// The model of the official clients, and its transactions.
     pub(super) protocol: (Port, Rc<Workload>),
     pub(super) round: u64,
+    /// Whether a timeout violates L-CALL.
+    pub(super) must_be_served: bool,
     /// `None` for the acceptance test.
     feature: Option<Feature>,
 }
@@ -33,7 +35,7 @@ impl Client {
     pub(super) fn new(sim: &Simulation, run: &Rc<Run>, id: u64, feature: Option<Feature>, death_permille: u32) -> Self {
         let process = sim.ext.transactions.process(id, death_permille, sim.seed, &sim.true_time);
         let protocol = (sim.ext.transactions.port(id, death_permille, sim.seed), sim.ext.transactions.workload.clone());
-        Self { run: run.clone(), process, protocol, round: 0, feature }
+        Self { run: run.clone(), process, protocol, round: 0, must_be_served: false, feature }
     }
 
     /// Waits for the keyspace at this position of [`Run::keyspaces`], if there is one, and uses it from now on.
@@ -86,7 +88,7 @@ impl Client {
     }
 
     pub(super) async fn now(&self) -> u64 {
-        self.world().timestamp().await.expect("invariant: the simulated timestamp oracle does not fail")
+        self.world().sure_timestamp().await
     }
 
     /// A past timestamp: often exactly that of a transaction or a safe point, and sometimes one that GC has passed.
@@ -130,7 +132,10 @@ impl Client {
             Ok(_) => self.report(&format!("has finished: {name}")),
             Err(error) => {
                 self.report(&format!("failed in {name}: {error}"));
-                self.process.restart();
+                let is_late = error.to_string().contains("deadline exceeded");
+                self.require("L-CALL", !(self.must_be_served && is_late), || format!("{name} failed: {error}"));
+                // After healing, a restart would hide a client that cannot recover.
+                if self.process.desk.is_closed() { self.process.use_defaults() } else { self.process.restart() }
             }
         }
         result

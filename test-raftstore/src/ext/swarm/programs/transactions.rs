@@ -3,10 +3,12 @@
 //! The programs only record what they are told. `history_check.rs` judges it.
 
 use bytes::Bytes;
-use client_core::Result;
+use client_core::txn::Mode;
+use client_core::{Error, Result};
+use futures_util::future::join_all;
 
 use super::Client;
-use crate::ext::transactions::own_client::program;
+use crate::ext::transactions::own_client::{Process, program};
 use crate::ext::transactions::port::Stop;
 use crate::ext::transactions::queries::row_of;
 use crate::snapshot_isolation::time;
@@ -32,8 +34,26 @@ pub(super) async fn with_client(client: &mut Client) {
 
 /// Writes a new value to all `keys` in one transaction. Returns the value.
 pub(super) async fn write(client: &mut Client, keys: &[Bytes]) -> Result<Bytes> {
-    let process = &mut client.process;
-    let mut txn = program::begin(process).await?;
+    let mode = program::draw_mode(&mut client.process.rng);
+    write_in(&mut client.process, keys, mode).await
+}
+
+/// Concurrent optimistic transactions write all shared keys, which nothing else uses by now (L-CALL).
+pub(super) async fn contend(client: &mut Client) {
+    let (keys, rivals) = (&client.run.keys, client.process.rng.within(2..=4));
+    let commits = (0..rivals).map(|_| client.process.fork()).map(|mut process| async move {
+        let mode = Mode { is_pessimistic: false, may_promise: process.rng.chance(500) };
+        write_in(&mut process, keys, mode).await.map(drop)
+    });
+    let results = join_all(commits).await;
+    let are_decided = results.iter().all(|result| matches!(result, Ok(()) | Err(Error::Conflict { .. })));
+    client.require("L-CALL", are_decided && results.iter().any(Result::is_ok), || {
+        format!("concurrent commits ended with {results:?}")
+    });
+}
+
+async fn write_in(process: &mut Process, keys: &[Bytes], mode: Mode) -> Result<Bytes> {
+    let mut txn = program::begin_in(process, mode).await?;
     let (start_ts, width) = (txn.start_ts(), if process.rng.chance(200) { 300 } else { 0 });
     let value = row_of(format!("0@{:.<width$}", time(start_ts)));
     for key in keys {

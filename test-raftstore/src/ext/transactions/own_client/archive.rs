@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use client_core::{Cluster, Error, Maintenance};
+use client_core::{Error, Maintenance};
 use futures_util::TryStreamExt;
 use proto::kvrpcpb::LockInfo;
 
@@ -189,7 +189,7 @@ impl Archive {
     }
 
     async fn now(&self) -> u64 {
-        self.process.sender.cluster().timestamp().await.expect("invariant: the simulated scheduler answers")
+        self.process.sender.cluster().sure_timestamp().await
     }
 
     async fn read_now(&mut self) -> (u64, Contents) {

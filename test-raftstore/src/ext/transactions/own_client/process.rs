@@ -20,6 +20,8 @@ const LAST_MOMENTS: u64 = 50_000;
 /// Time limits of a call. The short ones make every kind of timeout frequent. The longest outlasts most faults, and
 /// ends deadlocks across stores, which the simulator does not detect.
 const PATIENCE_MS: [u64; 4] = [30, 300, 4_000, 4_000];
+/// The default timeout of the crate `client`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// See the module.
 pub(crate) struct Process {
@@ -63,6 +65,12 @@ impl Process {
         let world = self.sender.cluster().restart();
         let (sender, replica) = connect(world, &mut self.rng);
         (self.sender, self.replica) = (sender.in_keyspace(self.sender.keyspace()), replica);
+    }
+
+    /// Continues with production's timeout and lock TTL.
+    pub(crate) fn use_defaults(&mut self) {
+        self.sender = self.sender.clone().with_patience(DEFAULT_TIMEOUT);
+        self.sender.cluster().use_production_ttl();
     }
 
     /// Another handle on the same running process.

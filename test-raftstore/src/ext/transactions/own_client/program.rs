@@ -24,19 +24,24 @@ use super::super::reads::Values;
 use super::{Process, World};
 use crate::rng::SeededRng;
 use crate::show::{Show, interval, outcome};
-use crate::snapshot_isolation::{Fate, Read, Transaction as Record, time};
+use crate::snapshot_isolation::{Fate, History, Read, Transaction as Record, time};
 
 /// Microseconds within which a call is cancelled: about as long as one takes.
 const CANCEL_WITHIN: u64 = 6_000;
 
-pub(super) fn draw_mode(rng: &mut SeededRng) -> Mode {
+pub(crate) fn draw_mode(rng: &mut SeededRng) -> Mode {
     Mode { is_pessimistic: rng.chance(500), may_promise: rng.chance(500) }
 }
 
 /// Begins a transaction, and adds it to the history.
 pub(crate) async fn begin(process: &mut Process) -> Result<Transaction<World>, Error> {
+    let mode = draw_mode(&mut process.rng);
+    begin_in(process, mode).await
+}
+
+pub(crate) async fn begin_in(process: &Process, mode: Mode) -> Result<Transaction<World>, Error> {
     let began = process.desk.history().stamp();
-    let txn = process.transactions().begin(draw_mode(&mut process.rng)).await?;
+    let txn = process.transactions().begin(mode).await?;
     process.desk.history().begin(Record {
         client: process.client,
         start_ts: txn.start_ts(),
@@ -61,9 +66,14 @@ pub(crate) async fn commit(process: &Process, txn: Transaction<World>) -> Result
         }
         // The auditor asks for its outcome.
         Err(Error::Undetermined(_)) => {}
-        Err(_) => history.tell(start_ts, Fate::RolledBack),
+        Err(_) => record_failure(&process.desk, &mut history, start_ts),
     }
     committed
+}
+
+fn record_failure(desk: &Desk, history: &mut History, start_ts: u64) {
+    history.of(start_ts).told.insert(Fate::RolledBack);
+    desk.failed.borrow_mut().insert(start_ts);
 }
 
 /// One transaction, or one snapshot, over `keys`, which are sorted and contiguous in the key space of the run.
@@ -118,7 +128,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
     let mut prepare = |txn: &Transaction<World>| {
         let start_ts = txn.start_ts();
         if let Some(previous) = last.replace(Some(start_ts)) {
-            desk.history().tell(previous, Fate::RolledBack);
+            record_failure(&desk, &mut desk.history(), previous);
         }
         desk.history().begin(Record { client: process.client, start_ts, began, ..Record::default() });
         (process.fork(), keys.to_vec())
@@ -148,7 +158,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
             history.of(start_ts).acknowledged = Some(now);
         }
         Err(Error::Undetermined(_)) => {}
-        Err(_) => history.tell(start_ts, Fate::RolledBack),
+        Err(_) => record_failure(&process.desk, &mut history, start_ts),
     }
 }
 

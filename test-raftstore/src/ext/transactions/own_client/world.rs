@@ -43,6 +43,7 @@ pub(crate) struct World {
     /// Virtual microseconds.
     clock: Arc<AtomicU64>,
     clock_speed: u32,
+    has_short_locks: AtomicBool,
     random: AtomicU64,
     is_dead: Arc<AtomicBool>,
     in_flight: Arc<()>,
@@ -63,6 +64,7 @@ impl World {
         random: u64,
     ) -> Self {
         let clock_speed = if random.is_multiple_of(2) { 1 } else { 10_000 };
+        let has_short_locks = AtomicBool::new(desk.is_combined && !random.is_multiple_of(17));
         let (desk, random) = (SendWrapper::new(desk.clone()), AtomicU64::new(random));
         let (is_dead, in_flight) = Default::default();
         Self {
@@ -71,6 +73,7 @@ impl World {
             scheduler: scheduler.clone(),
             clock: clock.clone(),
             clock_speed,
+            has_short_locks,
             random,
             is_dead,
             in_flight,
@@ -86,6 +89,27 @@ impl World {
     /// Whether a copy of a request is still in the network, or a store works on one.
     pub(crate) fn has_requests_in_flight(&self) -> bool {
         Arc::strong_count(&self.in_flight) > 1
+    }
+
+    pub(super) fn use_production_ttl(&self) {
+        self.has_short_locks.store(false, Ordering::Relaxed);
+    }
+
+    /// A timestamp for a program's own use, which cannot be lost.
+    pub(crate) async fn sure_timestamp(&self) -> u64 {
+        let (reply, answer) = oneshot::channel();
+        self.desk.wish(Wish::Timestamp(reply));
+        waits(answer).await.expect("invariant: the simulated timestamp oracle responds")
+    }
+
+    /// A message travels to or from the scheduler.
+    async fn cross_link(&self) -> Result<(), Unreachable> {
+        match self.desk.has_delays.get().then(|| self.random() % 200) {
+            Some(0 | 1) => return Err(lost()),
+            Some(2) => self.sleep(Duration::from_micros(self.random() % 1_000_000)).await,
+            _ => {}
+        }
+        Ok(())
     }
 
     pub(crate) fn scheduler(&self) -> &SimScheduler {
@@ -216,13 +240,13 @@ impl Cluster for World {
         let all = self.scheduler.regions().into_iter();
         let wanted = all.filter(|region| region.end_key.is_empty() || region.end_key > start);
         let located = |region: proto::metapb::Region| (self.scheduler.leader(region.id), region);
-        Ok(wanted.take(limit as usize).map(located).map(|(leader, region)| (region, leader)).collect())
+        let found = wanted.take(limit as usize).map(located).map(|(leader, region)| (region, leader)).collect();
+        self.cross_link().await.map(|()| found)
     }
 
     async fn timestamp(&self) -> Result<u64, Unreachable> {
-        let (reply, answer) = oneshot::channel();
-        self.desk.wish(Wish::Timestamp(reply));
-        waits(answer).await.map_err(Unreachable::unsent)
+        let ts = self.sure_timestamp().await;
+        self.cross_link().await.map(|()| ts)
     }
 
     /// Half of the clients have clocks on which a session expires within 100 ms, so that regions evict sessions.
@@ -233,7 +257,7 @@ impl Cluster for World {
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
         let (ctx, id) = (call.take_context(), call.write_id());
         let mut request = decline_some_loads(call.into_outgoing());
-        if self.desk.is_combined {
+        if self.has_short_locks.load(Ordering::Relaxed) {
             shorten_lock_ttl(&mut request);
         }
         let answer = waits(ask!(self, store, ctx, id, request;
@@ -290,12 +314,13 @@ impl Cluster for World {
 }
 
 impl World {
-    /// A request to the scheduler's safe points. It takes time, and its response may be lost.
+    /// A request to the scheduler's safe points. It may be late or lost, and its response may be lost.
     pub(crate) async fn at_scheduler<T>(
         &self,
         request: impl FnOnce(&mut scheduler::state::Cluster<MemEngine>, u64) -> scheduler::state::Result<T>,
     ) -> Result<T, Unreachable> {
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
+        self.cross_link().await?;
         let now_ms = self.now().as_millis() as u64;
         let response = match self.desk.is_combined {
             true => self.scheduler.call(|scheduler| request(scheduler, now_ms)).ok_or_else(lost)?,
