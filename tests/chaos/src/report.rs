@@ -63,6 +63,21 @@ impl Report {
         self.check(name, if problems.is_empty() { Ok(evidence.to_owned()) } else { Err(listed.join("\n") + &more) });
     }
 
+    /// Adds a check that no read or write of a register has failed during these kinds of faults, or without a fault.
+    pub fn check_no_errors_during(&mut self, kinds: &[&str]) {
+        let excuses = |fault: &Fault, span| !kinds.contains(&&*fault.kind) && overlap(&fault.span, span);
+        let mut problems = Vec::new();
+        for series in self.series.iter().filter(|series| ["reads", "writes"].contains(&series.workload)) {
+            let failed = series.samples.iter().filter(|sample| !sample.is_ok).map(|sample| &sample.span);
+            for span in failed.filter(|span| !self.faults.iter().any(|fault| excuses(fault, *span))) {
+                let error = series.last_error.as_deref().unwrap_or_default();
+                problems.push(format!("{}: one failed at {} s; last error: {error}", series.name, span.end.as_secs()));
+            }
+        }
+        let evidence = format!("no call on a register failed between faults, or during {}", kinds.join(", "));
+        self.check_none("errors", &problems, &evidence);
+    }
+
     /// Lists a fault or a check that was not run.
     pub fn not_run(&mut self, name: &str, reason: &str) {
         self.checks.push(Check { name: name.to_owned(), status: Status::NotRun, text: reason.to_owned() });

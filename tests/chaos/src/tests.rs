@@ -183,6 +183,15 @@ async fn each_defect_fails_its_check() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_error_fails_the_run_only_during_a_listed_fault() {
+    let mut report = run(Fault::LosesResponses, 2).await;
+    report.check_no_errors_during(&["kill"]);
+    assert!(report.has_passed(), "{report}");
+    report.check_no_errors_during(&["<b>"]);
+    assert!(report.to_string().contains("FAILED   errors: writes of"), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_must_succeed_after_the_last_fault() {
     let load = Load::new(1);
     load.job("backups").measure(async { Ok::<_, Error>(()) }).await;

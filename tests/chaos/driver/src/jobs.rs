@@ -44,7 +44,7 @@ pub fn start(load: &mut Load, client: &Client, testbed: &Testbed) {
     jobs.repeat("TTL reads", 2, Job::renew_ttls);
     jobs.repeat("snapshot reads", 1, Job::repeat_read);
     jobs.repeat("GC", 10, async |job| job.tools.ctl(&["gc", "run", "--keep", "1m"]).await.map(drop));
-    jobs.repeat("backups", 15, async |job| back_up(&job.tools).await);
+    jobs.repeat("backups", 15, async |job| back_up(&job.tools).await.map(drop));
 }
 
 struct Jobs<'a> {
@@ -159,8 +159,8 @@ impl Job {
     }
 }
 
-async fn back_up(tools: &Tools) -> Result<()> {
-    tools.run("tinykv", &["backup", "--incremental", &backups(tools)]).await.map(drop)
+async fn back_up(tools: &Tools) -> Result<String> {
+    tools.run("tinykv", &["backup", "--incremental", &backups(tools)]).await
 }
 
 fn backups(tools: &Tools) -> String {
@@ -170,7 +170,10 @@ fn backups(tools: &Tools) -> String {
 /// After the load has stopped: completes the chain of backups, restores it into a new cluster, and compares the banks.
 pub async fn restore(tools: &Tools, source: &Client) -> Result<String> {
     let expected = source.transactions().snapshot().await?.batch_get(bank::keys()).await?;
-    back_up(tools).await?;
+    // Stopping the load may have interrupted a backup, which keeps its earlier timestamp.
+    if back_up(tools).await?.contains("Resuming the backup") {
+        back_up(tools).await?;
+    }
     let target = Cluster::start_with(Options::default()).await;
     Tools::new(&target).run("tinykv", &["restore", &backups(tools)]).await?;
     let restored = Database::connect(&target).await?.0.transactions().snapshot().await?.batch_get(bank::keys()).await?;

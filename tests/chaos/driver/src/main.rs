@@ -79,6 +79,7 @@ async fn run(settings: &Settings) -> Result<bool> {
     println!("checking");
     let mut report = load.finish().await;
     report.check("faults", outcome);
+    report.check_no_errors_during(&[Kind::Kill, Kind::Pause, Kind::UnreadStream, Kind::FrozenClient].map(Kind::name));
     check_cluster(&mut testbed, &database, &mut report).await;
     for kind in Kind::ALL.into_iter().filter(|kind| !injected.contains(kind)) {
         let reason = if settings.kinds.contains(&kind) { "the run ended before its turn" } else { "not in ONLY" };

@@ -57,7 +57,10 @@ impl Testbed {
         let parent = std::env::current_exe()?.ancestors().nth(2).ok_or("the driver is outside `target`")?.join("tmp");
         let cluster = Cluster::prepare_with_proxies(options.parent(parent)).await;
         let tools = Tools::new(&cluster);
-        let has_health_commands = tools.ctl(&["--help"]).await?.contains("\n  health ");
+        let has_health_commands = match tools.ctl(&["health", "--help"]).await {
+            Err(error) if error.to_string().contains("unrecognized subcommand") => false,
+            help => help.map(|_| true)?,
+        };
         let disks = if settings.may_mount {
             let create = |member| Ok((member, Disk::create(&cluster.directory_of(member))?));
             let disks: Result<_> = cluster.members().into_iter().map(create).collect();
