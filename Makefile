@@ -235,7 +235,7 @@ test-playground: setup-rust ## build the playground into target/playground-page/
 	@bash scripts/playground.sh test
 
 .PHONY: test-clients
-test-clients: setup-cluster+etcd-client ## run the official Go and Python clients, etcd's Go and Rust clients, and the manual's examples, against a cluster (CHECKS="locks scans")
+test-clients: setup-cluster+etcd-client ## run the official Go, Java, Python and Rust clients, etcd's Go and Rust clients, and the manual's examples, against a cluster (CHECKS="locks scans")
 	@bash scripts/test-clients.sh $(CHECKS)
 
 .PHONY: test-dist
