@@ -64,7 +64,7 @@ impl SchedulerClient {
         let is_running = operators.iter().any(|it| {
             it.region_id == now.id && it.description == description && it.status() == OperatorStatus::Running
         });
-        Ok((is_done || is_running).then_some(AddOperatorResponse { header: None, description }))
+        Ok((is_done || is_running).then_some(AddOperatorResponse { header: Some(Default::default()), description }))
     }
 
     /// `source` is that region before the request.
