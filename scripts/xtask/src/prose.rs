@@ -20,11 +20,11 @@ type Section = (&'static str, usize);
 /// A page counts towards the first of these directories that contains it.
 const SECTIONS: [Section; 8] = [
     ("docs/start/", 4_000),
-    ("docs/use/", 8_600),
+    ("docs/use/", 8_900),
     ("docs/operate/", 24_700),
     ("docs/reference/", 22_800),
     ("docs/internals/", 17_600),
-    ("docs/contribute/", 8_700),
+    ("docs/contribute/", 9_300),
     ("docs/lab/design/", 38_600),
     ("docs/lab/", 40_500),
 ];
