@@ -8,7 +8,7 @@
 
 use std::any::Any;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -39,8 +39,6 @@ const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_millis(250);
 /// A new client waits for so long for schedulers that elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
-/// The longest wait for work that continues at the scheduler. It outlasts a region's failover.
-const GOAL_WAIT: Duration = Duration::from_secs(20);
 /// A failure that took this long was a timeout, and not a refused connection.
 const SILENT_FAILURE: Duration = Duration::from_secs(2);
 /// How often a client that sends through a follower tries the leader again.
@@ -339,43 +337,6 @@ impl Connection {
         });
         let response: Box<dyn Any> = self.call_erased(method, send).await?;
         Ok(*response.downcast().expect("invariant: the response comes from `send`"))
-    }
-
-    /// Like [`call`](Self::call), for a request that the scheduler rejects once it has taken effect. If a resent request
-    /// is rejected, `reached` reads the state, and returns the response if that is the request's goal.
-    pub(crate) async fn call_for_goal<Req, Resp, F, Fut>(
-        self: &Arc<Self>,
-        method: &'static str,
-        request: Req,
-        send: F,
-        reached: BoxFuture<'_, Result<Option<Resp>>>,
-    ) -> Result<Resp>
-    where
-        Req: Clone + Send + Sync,
-        Resp: Answer,
-        F: Fn(PdClient<Channel>, Req) -> Fut + Send + Sync,
-        Fut: Future<Output = std::result::Result<Response<Resp>, Status>> + Send,
-    {
-        let attempts = AtomicU32::new(0);
-        let counted = |leader, request| {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            send(leader, request)
-        };
-        let began = Instant::now();
-        let rejection = loop {
-            match self.call(method, request.clone(), &counted).await {
-                // The scheduler has waited already, so this needs no backoff.
-                Err(error)
-                    if error.is_in_progress() && began.elapsed() + CALL_TIMEOUT < self.timeout().min(GOAL_WAIT) => {}
-                Err(error) if !error.is_transport() && attempts.load(Ordering::Relaxed) > 1 => break error,
-                result => return result.map_err(Error::in_doubt),
-            }
-        };
-        match reached.await {
-            Ok(Some(response)) => Ok(response),
-            Err(error) if error.is_transport() => Err(error.in_doubt()),
-            Ok(None) | Err(_) => Err(rejection),
-        }
     }
 
     fn call_erased<'a>(

@@ -4,6 +4,9 @@
 //! request's goal is reached or in progress.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proto::keyspacepb::{KeyspaceState, LoadKeyspaceResponse};
@@ -12,15 +15,59 @@ use proto::metapb::{Region, StoreState};
 use proto::operatorpb::{
     AddOperatorRequest, AddOperatorResponse, KeepStoreResponse, OperatorKind, RemoveStoreResponse,
 };
-use proto::pdpb::OperatorStatus;
+use proto::pdpb::{OperatorStatus, pd_client::PdClient};
+use tonic::{Response, Status, transport::Channel};
 
-use crate::error::Result;
+use crate::BoxFuture;
+use crate::connection::{Answer, CALL_TIMEOUT, Connection};
+use crate::error::{Error, Result};
 use crate::scheduler_client::SchedulerClient;
 
 const REGIONS_PER_PAGE: u32 = 256;
+/// The longest wait for work that continues at the scheduler. It outlasts a region's failover.
+const GOAL_WAIT: Duration = Duration::from_secs(20);
 
 fn has_peer_on(region: &Region, store_id: u64) -> bool {
     region.peers.iter().any(|peer| peer.store_id == store_id)
+}
+
+impl Connection {
+    /// Like [`call`](Self::call), for a request that the scheduler rejects once it has taken effect. If a resent request
+    /// is rejected, `reached` reads the state, and returns the response if that is the request's goal.
+    pub(crate) async fn call_for_goal<Req, Resp, F, Fut>(
+        self: &Arc<Self>,
+        method: &'static str,
+        request: Req,
+        send: F,
+        reached: BoxFuture<'_, Result<Option<Resp>>>,
+    ) -> Result<Resp>
+    where
+        Req: Clone + Send + Sync,
+        Resp: Answer,
+        F: Fn(PdClient<Channel>, Req) -> Fut + Send + Sync,
+        Fut: Future<Output = std::result::Result<Response<Resp>, Status>> + Send,
+    {
+        let attempts = AtomicU32::new(0);
+        let counted = |leader, request| {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            send(leader, request)
+        };
+        let began = Instant::now();
+        let rejection = loop {
+            match self.call(method, request.clone(), &counted).await {
+                // The scheduler has waited already, so this needs no backoff.
+                Err(error)
+                    if error.is_in_progress() && began.elapsed() + CALL_TIMEOUT < self.timeout().min(GOAL_WAIT) => {}
+                Err(error) if !error.is_transport() && attempts.load(Ordering::Relaxed) > 1 => break error,
+                result => return result.map_err(Error::in_doubt),
+            }
+        };
+        match reached.await {
+            Ok(Some(response)) => Ok(response),
+            Err(error) if error.is_transport() => Err(error.in_doubt()),
+            Ok(None) | Err(_) => Err(rejection),
+        }
+    }
 }
 
 impl SchedulerClient {

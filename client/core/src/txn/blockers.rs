@@ -20,6 +20,8 @@ use crate::sender::Sender;
 const CONCURRENT_CHECKS: usize = 64;
 /// Removing this many locks is work for which a call gets a new timeout.
 const MANY_LOCKS: usize = 256;
+/// Passing this many decided transactions at once is work for which a read gets a new timeout.
+pub(super) const MANY_TRANSACTIONS: usize = 16;
 
 /// The locks of one transaction that share a status check. The first lives longest.
 pub(super) struct Blocker {

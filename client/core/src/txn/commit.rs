@@ -44,7 +44,7 @@ enum Prewritten {
     Promised(u64),
     /// One-phase commit: committed at this timestamp.
     Committed(u64),
-    /// A store rejected a key, so the transaction can never commit.
+    /// The call fails with this error. Unless that is `Undetermined`, the transaction can never commit.
     Rejected(Error),
     /// The same, by a write conflict of an optimistic one-phase commit that was sent only once. It has left no lock.
     Lost(Error),

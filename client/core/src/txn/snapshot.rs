@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
 
-use super::blockers::Blocker;
+use super::blockers::{Blocker, MANY_TRANSACTIONS};
 use super::locks::Fate;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
@@ -21,9 +21,6 @@ use crate::regions::Region;
 use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::Sender;
 use crate::{Cluster, Pair};
-
-/// Passing this many decided transactions at once is work for which a read gets a new timeout.
-const MANY_TRANSACTIONS: usize = 16;
 
 /// Transactions whose locks are no obstacle.
 #[derive(Clone, Default)]
