@@ -40,11 +40,14 @@ const MESSAGE_BYTES: usize = 1 << 20;
 
 const CLOSED: &str = "the connection was closed";
 
+/// Commands and responses take hundreds of bytes, so they travel in boxes.
+type Command = Box<Extended<Request, CommandFields>>;
+
 /// `BatchCommandsRequest`, with the added fields of its commands.
 #[derive(Message)]
 struct Requests {
     #[prost(message, repeated, tag = "1")]
-    requests: Vec<Extended<Request, CommandFields>>,
+    requests: Vec<Command>,
     #[prost(uint64, repeated, tag = "2")]
     request_ids: Vec<u64>,
 }
@@ -57,13 +60,13 @@ impl codec::Outgoing for Requests {
 
 /// Who waits for an answer.
 struct Reply {
-    to: oneshot::Sender<Result<Answer, Unreachable>>,
+    to: oneshot::Sender<Result<Box<Answer>, Unreachable>>,
     /// The bytes of the command.
     size: usize,
 }
 
 impl Reply {
-    fn send(self, answer: Result<Answer, Unreachable>) {
+    fn send(self, answer: Result<Box<Answer>, Unreachable>) {
         // Who has given up has dropped its end.
         let _gone = self.to.send(answer);
     }
@@ -107,8 +110,7 @@ impl Waiting {
 
 /// A command on its way.
 struct Call {
-    command: Cmd,
-    id: Option<WriteId>,
+    command: Command,
     reply: Reply,
     _memory: OwnedSemaphorePermit,
 }
@@ -177,11 +179,13 @@ impl StoreStream {
     pub(crate) async fn send(&self, command: Cmd, id: Option<WriteId>) -> Result<Answer, Unreachable> {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, size: command.encoded_len() };
+        let extra = id.map(|id| CommandFields::with_write_id(&command, id)).unwrap_or_default();
+        let command = Box::new(Extended { base: Request { cmd: Some(command) }, extra });
         let memory = self.quota.clone().acquire_many_owned(reply.size.min(QUEUE_BYTES) as u32).await;
-        let call = Call { command, id, reply, _memory: memory.expect("invariant: the semaphore is never closed") };
+        let call = Call { command, reply, _memory: memory.expect("invariant: the semaphore is never closed") };
         self.calls.send(call).await.map_err(|_| Unreachable::unsent(CLOSED))?;
         let lost = |_| Unreachable { is_unsent: false, ..Unreachable::unsent(CLOSED) };
-        answer.await.map_err(lost)?
+        Ok(*answer.await.map_err(lost)??)
     }
 }
 
@@ -217,7 +221,7 @@ async fn receive(channel: StoreChannel, outbox: Outbox, waiting: &Waiting) -> Re
         let mut waiting = waiting.lock();
         for (id, response) in request_ids.into_iter().zip(responses) {
             let (Some(reply), Some(answer)) = (waiting.replies.try_remove(id as usize), response.cmd) else { continue };
-            reply.send(Ok(answer));
+            reply.send(Ok(Box::new(answer)));
         }
     }
     Ok(())
@@ -245,10 +249,9 @@ impl Outbox {
         if waiting.end.is_some() {
             return None;
         }
-        for Call { command, id, reply, .. } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
+        for Call { command, reply, .. } in self.next.drain(..count).filter(|call| !call.reply.to.is_closed()) {
             message.request_ids.push(waiting.replies.insert(reply) as u64);
-            let extra = id.map(|id| CommandFields::with_write_id(&command, id)).unwrap_or_default();
-            message.requests.push(Extended { base: Request { cmd: Some(command) }, extra });
+            message.requests.push(command);
         }
         Some(message)
     }

@@ -224,16 +224,16 @@ impl<C: Cluster> Sender<C> {
         // The response stays here, so that `conclude` is compiled once for all types of requests.
         let mut response = None;
         let sent = sent.map(|it| (response.insert(it).take_region_error(), ()));
-        Ok(self.conclude(region, peer, sent, budget).await?.and(response))
+        Ok(self.conclude(region, peer, sent, budget).await?.and(response).map(|response| *response))
     }
 
-    /// Sends a request once, within the keyspace.
-    async fn send<R: Call>(&self, store: u64, mut call: R) -> Result<R::Answer, Unreachable> {
+    /// Sends a request once, within the keyspace. The response is boxed, because it passes through many futures.
+    async fn send<R: Call>(&self, store: u64, mut call: R) -> Result<Box<R::Answer>, Unreachable> {
         let layout = self.keyspace.is_some().then(|| R::layout(self.keyspace));
         if let Some(layout) = layout {
             call.add_prefix(layout);
         }
-        let mut answer = self.cluster.send(store, call).await?;
+        let mut answer = Box::new(self.cluster.send(store, call).await?);
         let outside = |error: Error| Unreachable { reason: error.to_string(), is_unsent: false, is_final: true };
         layout.map_or(Ok(()), |layout| answer.strip_prefix(layout)).map_err(outside)?;
         Ok(answer)
@@ -252,7 +252,7 @@ impl<C: Cluster> Sender<C> {
             let mut answer = self.send(store, call).await?;
             let mut error = answer.take_region_error();
             let accepted = error.take_if(|error| accepts(error));
-            Ok((error, (answer, accepted)))
+            Ok((error, (*answer, accepted)))
         };
         self.attempt_with(region, send, budget).await
     }
@@ -398,7 +398,7 @@ impl<C: Cluster> Sender<C> {
             self.regions.store_failed(region, replica.store_id, self.cluster.now());
             return None;
         };
-        answer.take_region_error().is_none().then_some(answer)
+        answer.take_region_error().is_none().then_some(*answer)
     }
 
     /// Sends a command to each region that has some of the items, all at a time, until every item has been answered for.

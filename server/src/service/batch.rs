@@ -66,14 +66,14 @@ struct Message<S> {
 /// A command that waits for its turn.
 struct Waiting<S> {
     id: u64,
-    command: AnyRequest,
+    command: Box<AnyRequest>,
     message: Arc<Message<S>>,
 }
 
 /// A command that has ended.
 struct Done {
     id: u64,
-    answer: AnyResponse,
+    answer: Box<AnyResponse>,
     room: Arc<AnswerRoom>,
 }
 
@@ -227,13 +227,16 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
     }
 
     fn pack(&mut self) -> (Responses, Vec<Arc<AnswerRoom>>) {
-        let (mut message, mut rooms, mut bytes) = (Responses::default(), Vec::new(), 0);
-        while rooms.len() < MESSAGE_ANSWERS
+        let count = self.done.len().min(MESSAGE_ANSWERS);
+        let (mut message, mut rooms, mut bytes) = (Responses::default(), Vec::with_capacity(count), 0);
+        message.responses.reserve_exact(count);
+        message.request_ids.reserve_exact(count);
+        while rooms.len() < count
             && bytes < MESSAGE_BYTES
             && let Some(Done { id, answer, room }) = self.done.pop_front()
         {
             message.request_ids.push(id);
-            message.responses.push(answer);
+            message.responses.push(*answer);
             bytes += room.bytes();
             rooms.push(room);
         }
@@ -262,13 +265,13 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
 
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
         let (room, library) = (self.answers.room(self.client), self.library);
-        let (write_id, command) = (command.extra.write_id(), command.base);
+        let write_id = command.extra.write_id();
         self.running.push(Box::pin(async move {
-            let cmd = match command.base.cmd {
+            let cmd = match command.base.base.cmd {
                 Some(command) => library.batched(run(&message, command, write_id, &room).await),
                 None => None,
             };
-            let extra = match command.extra {
+            let extra = match command.base.extra {
                 Added::Declared(added) => Added::Declared(Box::pin(run_added(&message.txn, added, &room)).await),
                 Added::Unknown(unknown) => {
                     let (number, _) = *unknown;
@@ -276,7 +279,7 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
                 }
                 _ => Added::None,
             };
-            let answer = AnyResponse { base: Response { cmd }, extra };
+            let answer = Box::new(AnyResponse { base: Response { cmd }, extra });
             drop(message);
             Done { id, answer, room }
         }));
@@ -321,6 +324,8 @@ impl<S: AnyStorage, Q: Batch> Stream for BatchStream<S, Q> {
 }
 
 /// Runs one command; its answer has the number of the command.
+///
+/// Large commands are boxed, because every get and put would otherwise allocate and copy a future of their size.
 async fn run<S: AnyStorage>(
     Message { raw, txn, .. }: &Message<S>,
     command: Request,
@@ -329,35 +334,39 @@ async fn run<S: AnyStorage>(
 ) -> Answer {
     match command {
         Request::RawGet(request) => Answer::RawGet(raw.get(request, room).await),
-        Request::RawBatchGet(request) => Answer::RawBatchGet(raw.batch_get(request, room).await),
+        Request::RawBatchGet(request) => Answer::RawBatchGet(Box::pin(raw.batch_get(request, room)).await),
         Request::RawPut(request) => Answer::RawPut(raw.for_write(id).put(request).await),
         Request::RawBatchPut(request) => Answer::RawBatchPut(raw.for_write(id).batch_put(request).await),
         Request::RawDelete(request) => Answer::RawDelete(raw.for_write(id).delete(request).await),
         Request::RawBatchDelete(request) => Answer::RawBatchDelete(raw.for_write(id).batch_delete(request).await),
-        Request::RawScan(request) => Answer::RawScan(raw.scan(request, room).await),
-        Request::RawDeleteRange(request) => Answer::RawDeleteRange(raw.for_write(id).delete_range(request).await),
-        Request::RawBatchScan(request) => Answer::RawBatchScan(raw.batch_scan(request, room).await),
-        Request::Get(request) => Answer::Get(txn.run(request, room).await),
-        Request::BatchGet(request) => Answer::BatchGet(txn.run(request, room).await),
-        Request::Scan(request) => Answer::Scan(txn.run(request, room).await),
-        Request::Prewrite(request) => Answer::Prewrite(txn.run(request, room).await),
-        Request::Commit(request) => Answer::Commit(txn.run(request, room).await),
-        Request::Cleanup(request) => Answer::Cleanup(txn.run(request, room).await),
-        Request::BatchRollback(request) => Answer::BatchRollback(txn.run(request, room).await),
-        Request::PessimisticLock(request) => Answer::PessimisticLock(txn.run(request, room).await),
-        Request::PessimisticRollback(request) => Answer::PessimisticRollback(txn.run(request, room).await),
-        Request::TxnHeartBeat(request) => Answer::TxnHeartBeat(txn.run(request, room).await),
-        Request::CheckTxnStatus(request) => Answer::CheckTxnStatus(txn.run(request, room).await),
-        Request::CheckSecondaryLocks(request) => Answer::CheckSecondaryLocks(txn.run(request, room).await),
-        Request::ScanLock(request) => Answer::ScanLock(txn.run(request, room).await),
-        Request::ResolveLock(request) => Answer::ResolveLock(txn.run(request, room).await),
-        Request::DeleteRange(request) => Answer::DeleteRange(Box::pin(txn.delete_range(request, room)).await),
-        Request::Gc(request) => Answer::Gc(txn.run_on_region(request, room).await),
-        Request::PrepareFlashbackToVersion(request) => {
-            Answer::PrepareFlashbackToVersion(txn.run_on_region(request, room).await)
+        Request::RawScan(request) => Answer::RawScan(Box::pin(raw.scan(request, room)).await),
+        Request::RawDeleteRange(request) => {
+            Answer::RawDeleteRange(Box::pin(raw.for_write(id).delete_range(request)).await)
         }
-        Request::FlashbackToVersion(request) => Answer::FlashbackToVersion(txn.run_on_region(request, room).await),
-        Request::Coprocessor(request) => Answer::Coprocessor(txn.run(Dag(request), room).await),
+        Request::RawBatchScan(request) => Answer::RawBatchScan(Box::pin(raw.batch_scan(request, room)).await),
+        Request::Get(request) => Answer::Get(Box::pin(txn.run(request, room)).await),
+        Request::BatchGet(request) => Answer::BatchGet(Box::pin(txn.run(request, room)).await),
+        Request::Scan(request) => Answer::Scan(Box::pin(txn.run(request, room)).await),
+        Request::Prewrite(request) => Answer::Prewrite(Box::pin(txn.run(request, room)).await),
+        Request::Commit(request) => Answer::Commit(Box::pin(txn.run(request, room)).await),
+        Request::Cleanup(request) => Answer::Cleanup(Box::pin(txn.run(request, room)).await),
+        Request::BatchRollback(request) => Answer::BatchRollback(Box::pin(txn.run(request, room)).await),
+        Request::PessimisticLock(request) => Answer::PessimisticLock(Box::pin(txn.run(request, room)).await),
+        Request::PessimisticRollback(request) => Answer::PessimisticRollback(Box::pin(txn.run(request, room)).await),
+        Request::TxnHeartBeat(request) => Answer::TxnHeartBeat(Box::pin(txn.run(request, room)).await),
+        Request::CheckTxnStatus(request) => Answer::CheckTxnStatus(Box::pin(txn.run(request, room)).await),
+        Request::CheckSecondaryLocks(request) => Answer::CheckSecondaryLocks(Box::pin(txn.run(request, room)).await),
+        Request::ScanLock(request) => Answer::ScanLock(Box::pin(txn.run(request, room)).await),
+        Request::ResolveLock(request) => Answer::ResolveLock(Box::pin(txn.run(request, room)).await),
+        Request::DeleteRange(request) => Answer::DeleteRange(Box::pin(txn.delete_range(request, room)).await),
+        Request::Gc(request) => Answer::Gc(Box::pin(txn.run_on_region(request, room)).await),
+        Request::PrepareFlashbackToVersion(request) => {
+            Answer::PrepareFlashbackToVersion(Box::pin(txn.run_on_region(request, room)).await)
+        }
+        Request::FlashbackToVersion(request) => {
+            Answer::FlashbackToVersion(Box::pin(txn.run_on_region(request, room)).await)
+        }
+        Request::Coprocessor(request) => Answer::Coprocessor(Box::pin(txn.run(Dag(request), room)).await),
         Request::Empty(request) => {
             if request.delay_time > 0 {
                 tokio::time::sleep(std::time::Duration::from_millis(request.delay_time.min(10_000))).await;

@@ -35,7 +35,8 @@ impl Batch for Requests {
 #[derive(Message)]
 pub struct Requests {
     #[prost(message, repeated, tag = "1")]
-    pub(super) requests: Vec<AnyRequest>,
+    #[expect(clippy::vec_box, reason = "a command is large, and moves several times before it runs")]
+    pub(super) requests: Vec<Box<AnyRequest>>,
     #[prost(uint64, repeated, tag = "2")]
     pub(super) request_ids: Vec<u64>,
 }
@@ -56,7 +57,7 @@ impl From<BatchCommandsRequest> for Requests {
         let requests = batch
             .requests
             .into_iter()
-            .map(|request| AnyRequest { base: request.into(), extra: CommandFields::default() })
+            .map(|request| Box::new(AnyRequest { base: request.into(), extra: CommandFields::default() }))
             .collect();
         Self { requests, request_ids: batch.request_ids }
     }

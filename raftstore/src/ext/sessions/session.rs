@@ -41,6 +41,9 @@ impl Slot {
     }
 
     pub(super) fn insert(&mut self, items: Range<u64>) {
+        if self.applied.is_empty() {
+            return self.applied.push(items);
+        }
         let first = self.applied.partition_point(|run| run.end < items.start);
         let end = self.applied.partition_point(|run| run.start <= items.end);
         let touched = self.applied.drain(first..end);
