@@ -268,7 +268,7 @@ fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, links: &Arc<Links>
 }
 
 /// The member on this disk, or a new one, and its threads.
-async fn open<E: Engine>(
+pub(super) async fn open<E: Engine>(
     engine: E,
     options: &ServeOptions,
     extra: ExtraOptions,

@@ -117,6 +117,23 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
 }
 
 #[test]
+fn an_incomplete_upgrade_names_what_the_cluster_format_lacks() {
+    for (format, lack) in [
+        (format::THIRD, "a scheduler recovery would discard all history"),
+        (format::FOURTH, "reads of often locked keys stay slow"),
+        (format::SIXTH, "a resent raw write can be applied twice"),
+    ] {
+        let mut cluster = bootstrapped(&MemEngine::new());
+        cluster.start_store(&Store { start_timestamp: 7, ..store(3) }, 0).unwrap();
+        for report in [report(1), report(2), StoreReport { format, ..report(3) }] {
+            cluster.report_store(report).unwrap();
+        }
+        let text = problems(&cluster);
+        assert!(text.contains(&format!("incomplete: {lack}. Upgrade or remove store 3.")), "format {format}: {text}");
+    }
+}
+
+#[test]
 fn after_a_recovery_an_older_store_joins_only_if_another_member_is_as_old() {
     let mut cluster = bootstrapped(&MemEngine::new());
     // A recovery leaves such reports, for stores that have not started since.

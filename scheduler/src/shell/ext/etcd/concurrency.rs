@@ -292,7 +292,43 @@ impl<E: Engine> EtcdService<E> {
 
 #[cfg(test)]
 mod tests {
+    use proto::etcdserverpb::kv_server::Kv;
+    use tokio::time::timeout;
+
     use super::*;
+    use crate::shell::access::{BUSY, QUEUE_TIMEOUT};
+    use crate::shell::{Identity, ServeOptions, clock::SystemClock, server};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancelled_lock_is_released_although_writes_are_rejected_for_overload() {
+        let options = ServeOptions {
+            identity: Identity { name: "test".into(), advertise_addr: "127.0.0.1:0".into() },
+            state: state::Options { new_cluster_id: Some(7), max_peer_count: 3, schedule: state::MANUAL },
+            clock: Arc::new(SystemClock),
+            security: Default::default(),
+            join: Vec::new(),
+        };
+        let (_stop, stopped) = tokio::sync::watch::channel(false);
+        let (engine, log) = (storage::MemEngine::new(), slog::Logger::root(slog::Discard, slog::o!()));
+        let (node, _threads) = server::open(engine, &options, Default::default(), stopped, &log).await.unwrap();
+        node.replica.view().wait_for(|view| view.leads).await.unwrap();
+        let service = EtcdService(node.clone());
+        let lock = || timeout(QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
+        let key = lock().await.unwrap().unwrap().into_inner().key;
+
+        let mut overload = Vec::new();
+        while let Ok(permit) = node.lanes.enter(Lane::Etcd).await {
+            overload.push(permit);
+        }
+        lock().await.expect_err("it waits for the owner until it is cancelled");
+        // The second write queues behind the release, so the overload outlasts a timeout of that.
+        for _ in 0..2 {
+            assert_eq!(service.put(Request::new(PutRequest::default())).await.unwrap_err().message(), BUSY);
+        }
+        drop(overload);
+        service.unlock(Request::new(UnlockRequest { key })).await.unwrap();
+        lock().await.expect("the cancelled request does not own the lock").unwrap();
+    }
 
     #[test]
     fn a_key_is_abandoned_by_its_last_request_unless_one_became_the_owner() {
