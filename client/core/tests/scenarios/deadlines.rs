@@ -15,6 +15,7 @@ use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Res
 use futures_util::TryStreamExt;
 use proto::errorpb;
 use proto::kvrpcpb::{CommitResponse, GetResponse, KeyError, PrewriteResponse, RawCasResponse, RawPutResponse};
+use proto::kvrpcpb::{KvPair, LockInfo, ScanResponse};
 use proto::metapb::{Peer, Region};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -41,6 +42,9 @@ struct State {
     /// The error of the request that decides a transaction.
     key_error: Option<KeyError>,
     is_below_safe_point: bool,
+    /// The rolled-back transactions that have left one lock each, and how many of these a scan's response reports.
+    dead_transactions: u64,
+    locks_per_response: usize,
     has_sessions: bool,
     stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
@@ -83,7 +87,13 @@ impl State {
                 let errors = Vec::from_iter(self.key_error.clone());
                 (true, Response::Prewrite(PrewriteResponse { region_error, errors, ..Default::default() }))
             }
-            Request::Scan(_) => (false, Response::Scan(Default::default())),
+            Request::Scan(scan) => {
+                let passed = scan.context.unwrap().resolved_locks;
+                let left = (1..=self.dead_transactions).filter(|start_ts| !passed.contains(start_ts));
+                let pairs = left.take(self.locks_per_response).map(locked_by).collect();
+                (false, Response::Scan(ScanResponse { pairs, ..Default::default() }))
+            }
+            Request::CheckTxnStatus(_) => (false, Response::CheckTxnStatus(Default::default())),
             Request::PessimisticLock(_) => (false, Response::PessimisticLock(Default::default())),
             Request::PessimisticRollback(_) => (false, Response::PessimisticRollback(Default::default())),
             Request::BatchRollback(_) => (false, Response::BatchRollback(Default::default())),
@@ -104,6 +114,11 @@ impl State {
         self.may_be_applied |= applies;
         Incoming::Batched(response)
     }
+}
+
+fn locked_by(lock_version: u64) -> KvPair {
+    let locked = Some(LockInfo { lock_version, ..Default::default() });
+    KvPair { error: Some(Box::new(KeyError { locked, ..Default::default() })), ..Default::default() }
 }
 
 fn too_old() -> KeyError {
@@ -198,6 +213,7 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
         "get" => transactions.snapshot().await?.get("k").await.map(drop),
         "replica get" => transactions.clone().reading_from(Replica::Nearest).snapshot_at(1).get("k").await.map(drop),
         "scan" => transactions.snapshot_at(1).scan_pages(..).try_collect::<Vec<_>>().await.map(drop),
+        "scan keys" => transactions.snapshot_at(1000).scan_keys(..).try_collect::<Vec<_>>().await.map(drop),
         "one phase" => write(Mode::OPTIMISTIC).await,
         "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
         "one commit" | "one commit in two phases" => {
@@ -279,6 +295,13 @@ fn slow_requests_are_sent_once_and_a_bulk_call_lasts_while_they_complete() {
         let (result, state) = run(name, State { service_time: 7 * SECOND, ..Default::default() });
         assert!(result.is_ok() && state.asked.len() == requests, "{name}: {result:?} after {:?}", state.asked);
     }
+}
+
+#[test]
+fn a_scan_gets_a_new_timeout_only_for_passing_many_dead_transactions_at_once() {
+    let dead = || State { dead_transactions: 320, service_time: SECOND / 10, ..Default::default() };
+    let results = [16, 15].map(|locks_per_response| run("scan keys", State { locks_per_response, ..dead() }).0);
+    assert!(matches!(results, [Ok(()), Err(Error::TimedOut { .. })]), "{results:?}");
 }
 
 #[test]
