@@ -27,13 +27,16 @@ async fn feeds_and_range_deletions_stay_on_their_side_of_a_keyspace() {
     let destroy = async |api_version: ApiVersion, start_key, end_key| {
         let context = Some(Context { api_version: api_version as i32, ..Default::default() });
         let request = &UnsafeDestroyRangeRequest { context, start_key, end_key };
-        let cluster = &cluster;
-        let ask = |store: &Node| {
-            let address = store.addr().to_string();
-            async move { cluster.store("client", &address).await.unsafe_destroy_range(request.clone()).await }
+        let ask = async |store: &Node| {
+            let mut store = cluster.store("client", &store.addr().to_string()).await;
+            // A store retries for only `STEP_TIMEOUT`, which an election on a busy machine can outlast.
+            eventually(async || {
+                let error = store.unsafe_destroy_range(request.clone()).await.unwrap().into_inner().error;
+                if error.starts_with("deadline exceeded") { Err(error) } else { Ok(error) }
+            })
+            .await
         };
-        let responses = join_all(cluster.stores.iter().map(ask)).await;
-        responses.into_iter().map(|response| response.unwrap().into_inner().error).collect::<String>()
+        join_all(cluster.stores.iter().map(ask)).await.concat()
     };
     let key = |id, key| prefixed(Mode::Txn, id, key);
     assert_eq!(destroy(ApiVersion::V1, Bytes::new(), Bytes::new()).await, "");
