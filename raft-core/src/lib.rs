@@ -55,11 +55,9 @@
 
 mod check_quorum;
 mod config;
-#[cfg(not(core_only))]
 mod deferral;
 mod election;
 mod error;
-#[cfg(not(core_only))]
 pub mod fingerprint;
 pub mod guide;
 mod invariant;

@@ -93,7 +93,6 @@ pub struct Raft<S: Storage> {
     /// The last term whose leader lacked entries that are committed here. Normally 0.
     pub(crate) conflict_logged_term: u64,
     /// Present if the owner paces lagging followers. See `deferral.rs`.
-    #[cfg(not(core_only))]
     pub(crate) held_followers: Option<Vec<u64>>,
     pub(crate) rng: Rng,
     pub(crate) logger: Logger,
@@ -125,7 +124,6 @@ impl<S: Storage> Raft<S> {
             pending_conf_index: 0,
             requested_snapshot: 0,
             conflict_logged_term: 0,
-            #[cfg(not(core_only))]
             held_followers: None,
             election_elapsed: 0,
             ticks_since_leader: if config.may_have_followed { 0 } else { usize::MAX },

@@ -198,7 +198,6 @@ impl<S: Storage> RawNode<S> {
     }
 
     /// Drops all durable entries from memory, including uncommitted ones. They are later read from the storage.
-    #[cfg(not(core_only))]
     pub fn evict_persisted_entries(&mut self) {
         self.raft.log.evict_persisted_entries();
     }

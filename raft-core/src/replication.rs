@@ -204,7 +204,6 @@ impl<S: Storage> Raft<S> {
         if progress.requested_snapshot > 0 {
             return self.send_snapshot(to);
         }
-        #[cfg(not(core_only))]
         if self.is_deferred(to) {
             return self.send_empty_append(to, if_empty);
         }

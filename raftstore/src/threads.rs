@@ -51,14 +51,11 @@ pub fn start<E: Engine, T: Transport>(
     let mut others = Vec::new();
     let mut pollers = Vec::new();
     let watch = Watch { report, logger: logger.clone() };
-    #[cfg(not(core_only))]
-    {
-        let (reader, stopped) = (crate::ext::catch_up::LogReader::attach(&parts), stopped.clone());
-        others.push(watch.spawn("log-reader".to_owned(), "log reader", move || {
-            reader.run(&stopped);
-            Ok(())
-        })?);
-    }
+    let (reader, reader_stopped) = (crate::ext::catch_up::LogReader::attach(&parts), stopped.clone());
+    others.push(watch.spawn("log-reader".to_owned(), "log reader", move || {
+        reader.run(&reader_stopped);
+        Ok(())
+    })?);
     for (i, worker) in parts.apply_workers.into_iter().enumerate() {
         others.push(watch.spawn(format!("apply-{i}"), "apply", || run_apply(worker))?);
     }
@@ -89,7 +86,6 @@ pub fn start<E: Engine, T: Transport>(
         watch.spawn(name.to_owned(), "tick", move || run_ticks(|| on_tick(&router), tick_interval, &stopped))
     };
     others.push(spawn_ticker("raft-tick", Router::tick_mailboxes)?);
-    #[cfg(not(core_only))]
     others.push(spawn_ticker("watchdog", crate::ext::hooks::on_watchdog_tick)?);
     Ok(RunningStore { router: parts.router, pollers, others, stop_ticks, fatal })
 }

@@ -288,7 +288,6 @@ impl<S: Storage> RaftLog<S> {
         self.apply_unpersisted_limit = limit;
     }
 
-    #[cfg(not(core_only))]
     pub(crate) fn evict_persisted_entries(&mut self) {
         self.unstable.forget(self.persisted);
     }

@@ -64,7 +64,6 @@ impl Unstable {
     }
 
     /// Hashes the whole state. Ready numbers are hashed relative to `newest`.
-    #[cfg(not(core_only))]
     pub fn fingerprint(&self, newest: u64, state: &mut impl std::hash::Hasher) {
         use std::hash::Hash;
 

@@ -33,7 +33,6 @@ impl Inflights {
     }
 
     /// The bytes of entries in flight.
-    #[cfg(not(core_only))]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -193,7 +193,6 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     fn apply_waiting(&mut self, mut first: Option<ApplyWork>) -> Result<usize> {
-        #[cfg(not(core_only))]
         let mut bytes = 0;
         let mut count = hooks::before_apply_round(self);
         while count < TASKS_PER_ROUND {
@@ -201,15 +200,11 @@ impl<E: Engine> ApplyWorker<E> {
             if count > 0 {
                 self.gauge.advance();
             }
-            #[cfg(not(core_only))]
-            {
-                bytes += hooks::task_bytes(&task);
-            }
+            bytes += hooks::task_bytes(&task);
             self.work(task)?;
             count += 1;
         }
         self.flush()?;
-        #[cfg(not(core_only))]
         hooks::after_apply_round(self, bytes);
         hooks::before_report(self)?;
         self.report();

@@ -18,12 +18,8 @@ use std::{
     },
 };
 
-#[cfg(not(core_only))]
 use crate::ext::memory::Charge;
 use crate::message::{ApplyReport, Lookup, QueuedWrite};
-
-#[cfg(core_only)]
-type Charge = Option<()>;
 
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);

@@ -380,11 +380,6 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    #[cfg(core_only)]
-    fn try_push<F, M, T: Into<Mail<M>>>(&self, mailbox: &Mailbox<F, M>, message: T) -> Result<(), Full<T>> {
-        mailbox.try_push_charged(message, None, false)
-    }
-
     fn push_raft(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, message: PeerMessage<E::Snapshot>) {
         match self.try_push(mailbox, message) {
             Ok(()) => self.notify(region_id, mailbox),
@@ -427,7 +422,6 @@ impl<E: Engine> Router<E> {
     }
 
     /// Gives a region's peer a round, even without a message.
-    #[cfg(not(core_only))]
     pub(crate) fn schedule_round(&self, region_id: u64) {
         if let Some(mailbox) = self.mailbox(region_id) {
             mailbox.is_round_due.store(true, std::sync::atomic::Ordering::SeqCst);
@@ -465,7 +459,6 @@ impl<E: Engine> Router<E> {
 
     /// One tick of the clock for the store and its peers.
     pub fn tick(&self) {
-        #[cfg(not(core_only))]
         hooks::on_watchdog_tick(self);
         self.tick_mailboxes();
     }

@@ -95,7 +95,6 @@ impl Neighbours {
     }
 
     /// Whether this store shares regions with others, and hears none of them.
-    #[cfg(not(core_only))]
     pub(crate) fn is_isolated(&self) -> bool {
         self.heard.is_empty() && self.members.len() > 1
     }

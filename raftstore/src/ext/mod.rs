@@ -30,7 +30,6 @@
 //! | `watchdog` | Ends the requests that a deposed or stalled leader holds |
 //! | `write_stages` | Measures where a write spends its time |
 
-#[cfg(not(core_only))]
 pub mod catch_up;
 pub mod consistency;
 mod data_events;
@@ -46,7 +45,6 @@ pub(crate) mod hooks;
 pub mod keyspace;
 pub mod lease;
 pub mod liveness;
-#[cfg(not(core_only))]
 pub(crate) mod memory;
 mod memory_locks;
 pub mod merge;
@@ -57,9 +55,7 @@ mod replica_read;
 mod safe_points;
 pub(crate) mod sessions;
 pub(crate) mod state;
-#[cfg(not(core_only))]
 pub(crate) mod watchdog;
-#[cfg(not(core_only))]
 pub(crate) mod write_stages;
 
 pub use hooks::admin::ExtensionCause;

@@ -39,7 +39,6 @@ pub(crate) struct Extensions {
     pub(super) deferred_reads: Vec<eraftpb::Message>,
     /// Whether all locks currently go to the log, including those that could stay in memory.
     pub(super) are_locks_logged: bool,
-    #[cfg(not(core_only))]
     pub(super) memory: super::memory::Account,
     pub(super) hibernation: Hibernation,
     pub(super) merges: Merges,
@@ -56,12 +55,9 @@ pub(crate) struct Extensions {
     pub(super) is_corrupted: bool,
     /// The highest index that the peer has acknowledged and then turned out not to have.
     pub(super) acknowledged: u64,
-    #[cfg(not(core_only))]
     pub(super) write_stages: super::write_stages::Records,
-    #[cfg(not(core_only))]
     pub(super) followers: super::catch_up::Followers,
     /// The index of the last split that was applied since the peer's start.
-    #[cfg(not(core_only))]
     pub(super) last_split: Option<u64>,
 }
 
@@ -115,7 +111,6 @@ pub(crate) struct MetaExtensions {
     pub(super) merge_targets: BTreeMap<u64, u64>,
     /// The frozen regions that a snapshot absorbs, with the id of its region. They are no longer in the map.
     pub(super) absorbed: BTreeMap<u64, (Arc<Region>, u64)>,
-    #[cfg(not(core_only))]
     pub(super) salvage: super::recovery::salvage::Salvage,
 }
 
@@ -137,14 +132,11 @@ pub(crate) struct SharedExtensions {
     /// The stores that share a region with this one and send no pings.
     pub(super) unheard_stores: Mutex<Vec<u64>>,
     pub(super) last_tick: LastTick,
-    #[cfg(not(core_only))]
     pub(super) memory: super::memory::Quotas,
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,
     pub(super) disks: Disks,
-    #[cfg(not(core_only))]
     pub(super) catch_up: super::catch_up::Budgets,
-    #[cfg(not(core_only))]
     pub(super) catching_up: super::catch_up::CatchingUp,
 }
 
@@ -155,7 +147,6 @@ pub(crate) struct RouterExtensions<E: Engine> {
     pub(super) concurrency: Concurrency,
     pub(super) checks: Checks<E::Snapshot>,
     pub(super) round: Mutex<Round>,
-    #[cfg(not(core_only))]
     pub(super) watchdog: super::watchdog::Watchdog,
 }
 
@@ -168,7 +159,6 @@ impl<E: Engine> RouterExtensions<E> {
             concurrency: Concurrency::default(),
             checks: Checks::new(),
             round,
-            #[cfg(not(core_only))]
             watchdog: super::watchdog::Watchdog::new(config),
         }
     }

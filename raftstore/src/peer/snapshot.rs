@@ -87,7 +87,6 @@ impl<E: Engine> Peer<E> {
 
     /// Passes raft-core's request for a snapshot to the apply worker, after the entries that are queued there.
     pub(crate) fn request_snapshot(&mut self, effects: &mut Effects<E>) {
-        #[cfg(not(core_only))]
         if !hooks::may_request_snapshot(self) {
             return;
         }

@@ -97,7 +97,6 @@ impl EntryCache {
     }
 }
 
-#[cfg(not(core_only))]
 impl<E: storage::Engine> super::PeerStorage<E> {
     pub(crate) fn cached_bytes(&self) -> u64 {
         self.cache.bytes

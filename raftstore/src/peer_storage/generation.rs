@@ -82,7 +82,6 @@ impl Generation {
     }
 }
 
-#[cfg(not(core_only))]
 impl Generation {
     pub(crate) fn is_wanted(&self) -> bool {
         matches!(*self.state.borrow(), State::Wanted)

@@ -48,8 +48,7 @@ pub struct PeerStorage<E: Engine> {
     /// About how many bytes the log has, as far as it was written since the last start.
     log_bytes: u64,
     pub(crate) generation: Generation,
-    #[cfg(not(core_only))]
-    pub(crate) terms: crate::ext::catch_up::Terms,
+    pub(crate) catch_up_terms: crate::ext::catch_up::Terms,
     // lab:begin FIELDS PeerStorage  hint="your own fields; their initial values go into the next FIELDS blocks"
     // lab:end
 }
@@ -90,8 +89,7 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
-            #[cfg(not(core_only))]
-            terms: Default::default(),
+            catch_up_terms: Default::default(),
             // lab:begin FIELDS PeerStorage::initial  hint="the initial values of your own fields"
             // lab:end
         };
@@ -121,8 +119,7 @@ impl<E: Engine> PeerStorage<E> {
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
-            #[cfg(not(core_only))]
-            terms: Default::default(),
+            catch_up_terms: Default::default(),
             // lab:begin FIELDS PeerStorage::uninitialized  hint="the initial values of your own fields"
             // lab:end
         })
@@ -164,8 +161,7 @@ impl<E: Engine> PeerStorage<E> {
     /// the end of the log, which the same write must delete.
     pub fn append(&mut self, entries: &[Entry]) -> Range<u64> {
         self.log_bytes += entries.iter().map(entry_size).sum::<u64>();
-        #[cfg(not(core_only))]
-        self.terms.append(self.truncated.index, (self.raft_state.last_index, self.last_term), entries);
+        self.catch_up_terms.append(self.truncated.index, (self.raft_state.last_index, self.last_term), entries);
         // lab:begin 2B peer_storage::append  hint="last_index, last_term and the cache describe the log that ends with these entries, even if it became shorter; returns the old indexes beyond its new end; no entries, no change"
         let Some(last) = entries.last() else { return 0..0 };
         let stale = last.index + 1..self.raft_state.last_index + 1;
@@ -222,8 +218,7 @@ impl<E: Engine> PeerStorage<E> {
         self.last_term = id.term;
         self.log_bytes = 0;
         self.cache.clear();
-        #[cfg(not(core_only))]
-        std::mem::take(&mut self.terms);
+        std::mem::take(&mut self.catch_up_terms);
         self.generation.cancel();
     }
 
@@ -237,15 +232,13 @@ impl<E: Engine> PeerStorage<E> {
         self.cache.evict_idle(applied);
     }
 
-    #[cfg(not(core_only))]
     pub(crate) fn first_cached(&self) -> Option<u64> {
         self.cache.first_index()
     }
 
     fn read_entry(&self, index: u64) -> Result<Entry> {
         let entry = read(&self.raft, Cf::Default, &keys::raft_log(self.region_id, index))?;
-        #[cfg(not(core_only))]
-        entry.iter().for_each(|entry| self.terms.remember(entry));
+        entry.iter().for_each(|entry| self.catch_up_terms.remember(entry));
         entry.ok_or_else(|| missing(self.region_id, index))
     }
 }
@@ -323,8 +316,7 @@ impl<E: Engine> Storage for PeerStorage<E> {
         if index > self.raft_state.last_index {
             return Err(raft_core::Error::Unavailable { index, last: self.raft_state.last_index });
         }
-        #[cfg(not(core_only))]
-        if let Some(term) = self.terms.get(index, self.truncated.term) {
+        if let Some(term) = self.catch_up_terms.get(index, self.truncated.term) {
             return Ok(term);
         }
         match self.cache.term(index) {

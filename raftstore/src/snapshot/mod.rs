@@ -56,7 +56,6 @@ pub use files::Garbage;
 pub use mem::MemDir;
 pub use read::SnapshotSource;
 pub use received::{ReceivedSnapshot, ReceivedTables};
-#[cfg(not(core_only))]
 pub(crate) use recover::abandon_restore;
 pub(crate) use recover::recover;
 pub use restore::RestoreTask;

@@ -177,7 +177,6 @@ impl RegionSize {
     }
 
     /// Whether the puts since the last scan exceed both its result and `min_bytes`. They may all be overwrites.
-    #[cfg(not(core_only))]
     pub(crate) fn may_have_doubled(&self, min_bytes: u64) -> bool {
         self.unscanned_bytes > self.checked.map_or(0, |(bytes, _)| bytes).max(min_bytes)
     }

@@ -58,7 +58,6 @@ mod region_command;
 #[cfg(not(core_only))]
 mod replica;
 pub(crate) mod shared_locks;
-#[cfg(not(core_only))]
 pub mod stages;
 #[cfg(not(core_only))]
 pub mod stale_read;

@@ -110,8 +110,25 @@ fn partial_handouts_are_within_their_limits() {
     assert!(limits.contains_key(&labs.projects.last().unwrap().id));
     for (through, limit) in limits {
         let lines = Size::of(&handout(&labs, Some(partial::projects(&labs, &through).unwrap()))).written;
-        assert!(lines <= limit, "{lines} lines through {through}, over {limit}; mark extensions `not(core_only)`");
+        assert!(lines <= limit, "{lines} lines through {through}, over {limit}; raise the limit, or omit a module");
     }
+}
+
+/// A mark on anything smaller would give partial handouts a second program, which CI does not compile.
+#[test]
+fn raft_and_the_raftstore_mark_only_modules_imports_and_tests() {
+    let (files, mut marks) = (Snapshot::of_tree().unwrap().texts, 0);
+    let is_checked = |name: &str| name.starts_with("raft") && name.ends_with(".rs");
+    for (name, code) in files.iter().filter(|(name, _)| is_checked(name)) {
+        let lines = Vec::from_iter(code.lines().map(str::trim));
+        for (index, line) in lines.iter().enumerate().filter(|(_, line)| line.contains("core_only")) {
+            let item = lines[index + 1].split(' ').find(|word| !word.starts_with("pub"));
+            let is_allowed = *line == "#[cfg(not(core_only))]" && matches!(item, Some("mod" | "use" | "#[test]"));
+            assert!(is_allowed, "{name}:{}: `core_only` may mark only a `mod`, a `use` or a test", index + 1);
+            marks += 1;
+        }
+    }
+    assert!(marks > 0);
 }
 
 #[test]

@@ -216,7 +216,7 @@ impl<E: Engine> Peer<E> {
         if !self.node.send_entries(follower.id, entries) {
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
         } else if first_index <= self.node.raft.committed() {
-            self.node.store().terms.remember(&last);
+            self.node.store().catch_up_terms.remember(&last);
             follower.batches.push_back(Batch { last_index: last.index, bytes, sent_at: self.ticks.now() });
             follower.sent_bytes += bytes;
             follower.sent_entries += last.index + 1 - first_index;

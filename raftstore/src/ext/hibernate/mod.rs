@@ -198,8 +198,7 @@ impl<E: Engine> Peer<E> {
             merges: _,
             redirects: _,
             unsplittable: _,
-            #[cfg(not(core_only))]
-                followers: _,
+            followers: _,
             // These do not keep a peer awake.
             lease: _,
             short_grants: _,
@@ -209,12 +208,9 @@ impl<E: Engine> Peer<E> {
             next_escape: _,
             silent_ticks: _,
             losses: _,
-            #[cfg(not(core_only))]
-                memory: _,
-            #[cfg(not(core_only))]
-                write_stages: _,
-            #[cfg(not(core_only))]
-                last_split: _,
+            memory: _,
+            write_stages: _,
+            last_split: _,
         } = &self.ext;
         let raft = &self.node.raft;
         let last = raft.last_index();
@@ -240,7 +236,6 @@ impl<E: Engine> Peer<E> {
 
     /// Whether a leader has no duties left. Followers on dead stores do not count.
     fn is_idle_leader(&self) -> bool {
-        #[cfg(not(core_only))]
         if !self.ext.followers.is_idle() {
             return false;
         }

@@ -65,7 +65,6 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
     peer.update_memory_locks(event);
     peer.update_unsplittable(event);
     peer.context.meta.ext.read_load.on_event(event);
-    #[cfg(not(core_only))]
     if let EventKind::Changed(RegionChange { cause: ChangeCause::Split(_), .. }) = event.kind {
         peer.ext.last_split = Some(event.index);
     }
@@ -109,8 +108,6 @@ pub(crate) fn on_region_known<E: Engine>(
 pub(crate) fn on_stop<E: Engine>(peer: &mut Peer<E>) {
     peer.ext.lease.end(&peer.context.leases);
     peer.ext.drain = Default::default();
-    #[cfg(not(core_only))]
     drop(std::mem::take(&mut peer.ext.memory));
-    #[cfg(not(core_only))]
     std::mem::take(&mut peer.ext.followers);
 }

@@ -82,9 +82,8 @@ pub(crate) fn intercept_raft_message<E: Engine>(
     if !peer.admit_message(message) {
         return true;
     }
-    let is_dropped = message.message.as_ref().is_some_and(|inner| peer.drops_while_paused(inner));
-    #[cfg(not(core_only))]
-    let is_dropped = is_dropped || !peer.reserve_unpersisted(crate::ext::memory::Payload::payload_bytes(message));
+    let is_dropped = message.message.as_ref().is_some_and(|inner| peer.drops_while_paused(inner))
+        || !peer.reserve_unpersisted(crate::ext::memory::Payload::payload_bytes(message));
     if is_dropped {
         peer.record_dropped_message();
     }

@@ -35,8 +35,8 @@ pub(crate) use message::{
     before_message, before_send, before_step, intercept_raft_message, on_message, on_raft_message,
 };
 pub(crate) use request::{
-    after_batch, after_writes, around_propose, before_batch, check_access, check_request, check_write, mail_of,
-    on_read_confirmed, on_write, propose_write,
+    after_batch, after_writes, around_propose, before_batch, check_access, check_request, check_write,
+    check_write_size, mail_of, on_read_confirmed, on_write, propose_write,
 };
 pub(crate) use snapshot::{
     before_restore, before_snapshot, keep_ranges, may_generate_snapshot, may_restore, on_snapshot_generated,
@@ -46,23 +46,16 @@ pub(crate) use split::{
     before_split_check, on_no_split_key, on_split_keys_rejected, override_split_check, override_split_check_due,
     override_split_parts,
 };
-#[cfg(not(core_only))]
-pub(crate) use store::on_watchdog_tick;
 pub(crate) use store::{
     after_load, after_store_tick, before_create_peer, before_load, before_store_tick, on_lookup, on_peer_loaded,
-    on_router_tick, on_store_message, on_store_tick, on_tombstone_loaded,
+    on_router_tick, on_store_message, on_store_tick, on_tombstone_loaded, on_watchdog_tick,
 };
 pub(crate) use tick::{
     TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
-    intercept_tick, may_tick_raft, on_tick,
+    intercept_tick, log_needed_after, may_apply, may_request_snapshot, may_tick_raft, on_ready, on_tick,
 };
 pub(crate) use worker::{
-    after_apply_split, after_apply_write, around_apply_write, before_apply_round, before_apply_write, before_report,
-    intercept_destroy, on_apply_error, on_apply_work, on_persist, on_scan_error,
-};
-#[cfg(not(core_only))]
-pub(crate) use {
-    request::check_write_size,
-    tick::{log_needed_after, may_apply, may_request_snapshot, on_ready},
-    worker::{after_apply_round, task_bytes},
+    after_apply_round, after_apply_split, after_apply_write, around_apply_write, before_apply_round,
+    before_apply_write, before_report, intercept_destroy, on_apply_error, on_apply_work, on_persist, on_scan_error,
+    task_bytes,
 };

@@ -21,7 +21,6 @@ pub(crate) fn check_write<E: Engine>(router: &Router<E>, command: &WriteCommand)
 }
 
 /// The last check of a write, before the leader queues it.
-#[cfg(not(core_only))]
 pub(crate) fn check_write_size<E: Engine>(peer: &mut Peer<E>, bytes: usize) -> Result<(), Refusal> {
     peer.reserve_write(bytes)
 }
@@ -96,7 +95,6 @@ pub(crate) fn after_batch<E: Engine>(peer: &Peer<E>, replaced: &[Bytes]) {
 
 /// The round's writes are proposed after the index `last`, none of them before the time `started`.
 pub(crate) fn after_writes<E: Engine>(peer: &mut Peer<E>, last: u64, started: u64) {
-    #[cfg(not(core_only))]
     peer.record_proposals(last);
     peer.track_write(started);
 }

@@ -52,7 +52,6 @@ pub(crate) fn on_tombstone_loaded<E: Engine>(
 
 /// All `regions` are loaded, and the store does not serve yet.
 pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<Region>>) -> Result<()> {
-    #[cfg(not(core_only))]
     crate::ext::recovery::salvage::load(context, &regions)?;
     context.metrics.sets_aside.add(quarantine::names(&context.engines.kv)?.len() as u64);
     quarantine::move_ranges(&context.engines.kv, &gaps(regions), &context.metrics, &context.logger)
@@ -64,7 +63,6 @@ pub(crate) fn on_router_tick<E: Engine>(router: &Router<E>, due: &mut Vec<Arc<Pe
 }
 
 /// A tick that comes even while the disk hangs. It must not use an engine, the region map or a mailbox.
-#[cfg(not(core_only))]
 pub(crate) fn on_watchdog_tick<E: Engine>(router: &Router<E>) {
     router.expire_waits();
 }
@@ -80,12 +78,9 @@ pub(crate) fn on_store_tick<E: Engine>(
     router: &Router<E>,
     is_due: bool,
 ) -> Option<StoreStats> {
-    #[cfg(not(core_only))]
     router.ext().watchdog.on_store_tick();
-    #[cfg(not(core_only))]
     router.meta().ext.catch_up.tick();
     let is_urgent = store.refresh_corrupted(router);
-    #[cfg(not(core_only))]
     let is_urgent = store.refresh_catch_up(router) || is_urgent;
     (is_due || is_urgent).then(|| StoreStats {
         damaged_regions_id: store.ext.corrupted.clone(),
@@ -106,12 +101,10 @@ pub(crate) fn after_store_tick<E: Engine>(
         store.query_unavailable(router);
         store.ext.neighbours.set_members(router.meta().lock().stores());
     }
-    #[cfg(not(core_only))]
     store.tick_salvage(router, was_heartbeat_due, messages);
     let contact = store.ext.prober.tick(store.ticks, &*store.scheduler);
     store.ext.neighbours.set_contact(store.store_id, contact, router);
     messages.extend(store.ext.neighbours.tick(store.ticks, router));
-    #[cfg(not(core_only))]
     store.announce_catch_up(router, messages);
     let frozen = router.meta().lock().merge_sources();
     router.meta().ext.last_tick.publish(frozen);
@@ -124,13 +117,11 @@ pub(crate) fn on_store_message<E: Engine>(
     router: &Router<E>,
     context: &Arc<PeerContext<E>>,
 ) -> Result<ControlFlow<Option<RaftMessage>, Box<RaftMessage>>> {
-    #[cfg(not(core_only))]
     if crate::ext::recovery::salvage::on_message(&message, context) {
         return Ok(ControlFlow::Break(None));
     }
     match message {
         StoreMessage::Raft(message) if is_liveness_ping(&message) => {
-            #[cfg(not(core_only))]
             store.record_catch_up(router, &message);
             store.ext.neighbours.hear(&message, store.ticks, router)
         }
@@ -154,7 +145,6 @@ pub(crate) fn on_lookup<E: Engine>(
         Lookup::Known(region) | Lookup::MergedAway(region) => region.id,
         Lookup::Unknown(region_id) => *region_id,
     };
-    #[cfg(not(core_only))]
     if store.take_turn(region_id, router, context)? {
         return Ok(());
     }
@@ -174,7 +164,6 @@ pub(crate) fn before_create_peer<E: Engine>(
     if let Some(old) = record.take_if(|record| unavailable::is_unavailable(Some(record))) {
         let to = message.to_peer.filter(|to| to.store_id == context.store_id).map_or(0, |to| to.id);
         if !unavailable::is_replaced_by(&old, context.store_id, to) {
-            #[cfg(not(core_only))]
             if let Some(prompt) = meta.ext.salvage.prompt(message, context.store_id) {
                 return Ok(ControlFlow::Break(Some(prompt)));
             }

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use storage::Engine;
 
-#[cfg(not(core_only))]
-use crate::message::{ApplyWork, PersistTask};
 use crate::{
     batch::{PeerMailbox, Router},
     error::Result,
+    message::{ApplyWork, PersistTask},
     peer::{Effects, Peer},
 };
 
@@ -62,7 +61,6 @@ pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
 /// The core has handled a tick. The `missed` ones count towards hibernation, because only that relieves a store whose
 /// regions were all woken.
 pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
-    #[cfg(not(core_only))]
     peer.measure_for_catch_up(effects);
     peer.maybe_hibernate(missed, effects);
 }
@@ -80,44 +78,36 @@ pub(crate) fn before_proposals<E: Engine>(peer: &mut Peer<E>, effects: &mut Effe
 
 /// The round's proposals are in the log, and have not left the peer.
 pub(crate) fn before_ready<E: Engine>(peer: &mut Peer<E>) {
-    #[cfg(not(core_only))]
     peer.pace_followers();
     peer.end_lease_before_a_change();
     peer.retry_forwarded_reads();
 }
 
 /// Whether a snapshot that Raft may have requested in this round can be generated now.
-#[cfg(not(core_only))]
 pub(crate) fn may_request_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
     peer.charge_snapshots()
 }
 
 /// The index after which a periodic log compaction must keep the entries.
-#[cfg(not(core_only))]
 pub(crate) fn log_needed_after<E: Engine>(peer: &Peer<E>) -> u64 {
     peer.needed_by_catch_up().unwrap_or(u64::MAX)
 }
 
 /// Whether the next `Ready` may have committed entries.
-#[cfg(not(core_only))]
 pub(crate) fn may_apply<E: Engine>(peer: &mut Peer<E>) -> bool {
     peer.take_apply_turn()
 }
 
 /// A `Ready` has resulted in these tasks.
-#[cfg(not(core_only))]
 pub(crate) fn on_ready<E: Engine>(peer: &mut Peer<E>, persist: &[PersistTask], apply: &[ApplyWork]) {
     peer.charge_tasks(persist, apply);
 }
 
 /// The round's `Ready`s are handled.
 pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
-    #[cfg(not(core_only))]
     peer.settle_memory();
     peer.finish_drain();
-    #[cfg(not(core_only))]
     peer.charge_followers();
-    #[cfg(not(core_only))]
     peer.record_milestones();
 }
 
@@ -131,6 +121,5 @@ pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>) {
     if let Some(command) = peer.take_command_for_target() {
         router.admin(*command);
     }
-    #[cfg(not(core_only))]
     router.wake_apply_waiter();
 }

@@ -45,13 +45,11 @@ pub(crate) fn on_apply_work<E: Engine>(worker: &mut ApplyWorker<E>, work: ApplyW
 }
 
 /// The size of a task, for [`after_apply_round`].
-#[cfg(not(core_only))]
 pub(crate) fn task_bytes(work: &ApplyWork) -> u64 {
     crate::ext::memory::Payload::payload_bytes(work)
 }
 
 /// The apply worker has finished tasks of this total size.
-#[cfg(not(core_only))]
 pub(crate) fn after_apply_round<E: Engine>(worker: &ApplyWorker<E>, bytes: u64) {
     worker.router.release_applied(bytes);
 }

@@ -227,7 +227,6 @@ impl<E: Engine> Leases<E> {
     }
 
     /// The store's time for measurements, which does not depend on leases being enabled.
-    #[cfg(not(core_only))]
     pub(crate) fn clock_time(&self) -> u64 {
         self.clock.get().map_or(0, |clock| clock.now())
     }

@@ -42,11 +42,6 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    #[cfg(core_only)]
-    pub(in crate::ext) fn is_on_lagging_store(&self, _peer_id: u64) -> bool {
-        false
-    }
-
     /// The best target for a transfer among those `candidates` that have responded recently.
     pub(in crate::ext) fn most_responsive<'a>(
         &self,

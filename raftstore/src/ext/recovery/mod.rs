@@ -11,7 +11,6 @@
 //! | The scheduler has lost its state | [`scheduler`], `split` |
 //! | Two processes run on copies of one store | `sole_voter` |
 
-#[cfg(not(core_only))]
 pub mod clearance;
 pub(super) mod corruption;
 mod last_copies;
@@ -25,7 +24,6 @@ pub mod reinstate;
 #[cfg(not(core_only))]
 pub mod repair;
 pub(super) mod replica_query;
-#[cfg(not(core_only))]
 pub(super) mod salvage;
 #[cfg(not(core_only))]
 pub mod scheduler;

@@ -73,7 +73,6 @@ pub(crate) fn respond<E: Engine>(
     if let Some(newer) = meta.newer_than(&theirs) {
         (replica.region_epoch, replica.index) = (newer.region_epoch, u64::MAX);
     }
-    #[cfg(not(core_only))]
     super::salvage::describe(&context.engines.kv, &meta, &theirs, &mut replica)?;
     Ok(Some(response(region_id, message, context.store_id, replica)))
 }

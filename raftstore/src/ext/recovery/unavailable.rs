@@ -76,7 +76,6 @@ pub(crate) fn destroy<E: Engine>(
     let records = whole.into_ops().into_iter().filter(|op| !matches!(op, Modify::DeleteRange { .. }));
     let mut batch: WriteBatch = records.collect();
     sessions::table::delete(&context.engines.kv, &mut batch, region.id);
-    #[cfg(not(core_only))]
     meta.ext.salvage.remove(region.id);
     for (start, end) in meta.free_parts(&region.start_key, &region.end_key) {
         Cf::DATA.into_iter().for_each(|cf| batch.delete_range(cf, start.clone(), end.clone()));
@@ -119,7 +118,6 @@ impl StoreMeta {
     pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
         let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
         taken.extend(self.ext.absorbed.values().map(|(source, _)| source));
-        #[cfg(not(core_only))]
         taken.extend(self.ext.salvage.regions());
         taken.sort_by(|a, b| a.start_key.cmp(&b.start_key));
         let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;
@@ -147,7 +145,6 @@ impl StoreMachine {
     /// Asks the scheduler whether the unavailable replicas are still members; they have no peer to do that.
     pub(in crate::ext) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
         for region_id in self.ext.corrupted.iter().filter(|id| !router.has_peer(**id)) {
-            #[cfg(not(core_only))]
             if router.meta().lock().ext.salvage.is_candidate(*region_id) {
                 continue;
             }

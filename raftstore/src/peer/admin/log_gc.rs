@@ -146,7 +146,6 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let needed_after = self.needed_after_snapshots();
-        #[cfg(not(core_only))]
         let needed_after = needed_after.min(crate::ext::hooks::log_needed_after(self));
         let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
         let bounds = LogBounds {

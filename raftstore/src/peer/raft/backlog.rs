@@ -64,9 +64,7 @@ impl<E: Engine> Peer<E> {
         self.backlog.appends.retain(|ready| *ready > self.readies.persisted);
         self.backlog.applied_to(self.node.raft.applied());
         loop {
-            let is_paused = self.backlog.bytes >= MAX_BYTES;
-            #[cfg(not(core_only))]
-            let is_paused = is_paused || !crate::ext::hooks::may_apply(self);
+            let is_paused = self.backlog.bytes >= MAX_BYTES || !crate::ext::hooks::may_apply(self);
             self.node.set_apply_paused(is_paused);
             if !self.may_take_ready() {
                 return Ok(());
@@ -80,7 +78,6 @@ impl<E: Engine> Peer<E> {
             {
                 self.backlog.skip(task.ready);
             }
-            #[cfg(not(core_only))]
             crate::ext::hooks::on_ready(self, &effects.persist[earlier_writes..], &effects.apply[earlier..]);
             let appends = effects.persist.iter().skip(earlier_writes).filter(|task| !task.entries.is_empty());
             self.backlog.appends.extend(appends.map(|task| task.ready));

@@ -57,7 +57,6 @@ impl<E: Engine> Peer<E> {
                 reason: format!("too many pending writes in region {}", self.region.id),
             });
         }
-        #[cfg(not(core_only))]
         hooks::check_write_size(self, bytes)?;
         Ok(())
     }
