@@ -11,8 +11,16 @@ use eraftpb::{Entry, Message, MessageType};
 use crate::progress::ProgressState;
 use crate::{Raft, RawNode, Storage, entry_size};
 
-impl<S: Storage> Raft<S> {
-    pub(crate) fn is_deferred(&self, to: u64) -> bool {
+/// A trait, so that a student's helper on [`Raft`] may have the same name as one of these.
+pub(crate) trait Deferral {
+    fn is_deferred(&self, to: u64) -> bool;
+
+    /// What [`Raft::send_append`] does for a deferred follower.
+    fn send_empty_append(&mut self, to: u64, if_empty: bool) -> bool;
+}
+
+impl<S: Storage> Deferral for Raft<S> {
+    fn is_deferred(&self, to: u64) -> bool {
         let (Some(held), Some(progress)) = (&self.held_followers, self.tracker.get(to)) else { return false };
         (progress.next <= self.log.committed() || held.contains(&to))
             && (self.first_index()..=self.log.last_index()).contains(&progress.next)
@@ -20,12 +28,13 @@ impl<S: Storage> Raft<S> {
             && (progress.next > 1 || progress.state == ProgressState::Replicate)
     }
 
-    /// What [`Raft::send_append`] does for a deferred follower.
-    pub(crate) fn send_empty_append(&mut self, to: u64, if_empty: bool) -> bool {
+    fn send_empty_append(&mut self, to: u64, if_empty: bool) -> bool {
         let is_probe = self.tracker.get(to).is_some_and(|progress| progress.state == ProgressState::Probe);
         (if_empty || is_probe) && self.send_given(to, Vec::new())
     }
+}
 
+impl<S: Storage> Raft<S> {
     fn send_given(&mut self, to: u64, entries: Vec<Entry>) -> bool {
         let (commit, append) = (self.commit_to_send(), self.message(MessageType::MsgAppend, to));
         let Some(progress) = self.tracker.get_mut(to) else { return false };
@@ -53,7 +62,7 @@ impl<S: Storage> RawNode<S> {
     pub fn deferred_index(&self, to: u64) -> Option<u64> {
         let progress = self.raft.tracker.get(to).filter(|_| self.raft.is_leader() && to != self.raft.id)?;
         let is_open = progress.state == ProgressState::Replicate && !progress.inflights.is_full();
-        (is_open && self.raft.is_deferred(to)).then_some(progress.next)
+        (is_open && Deferral::is_deferred(&self.raft, to)).then_some(progress.next)
     }
 
     /// Sends a follower consecutive entries of this node's log. Returns false, and sends nothing, unless they start at

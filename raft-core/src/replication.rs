@@ -16,6 +16,7 @@ use bytes::Bytes;
 use eraftpb::{Entry, EntryType, Message, MessageType};
 use slog::{debug, error};
 
+use crate::deferral::Deferral;
 use crate::progress::{Progress, ProgressState};
 use crate::raft::Raft;
 use crate::util::{entry_size, payload_size};
@@ -204,8 +205,8 @@ impl<S: Storage> Raft<S> {
         if progress.requested_snapshot > 0 {
             return self.send_snapshot(to);
         }
-        if self.is_deferred(to) {
-            return self.send_empty_append(to, if_empty);
+        if Deferral::is_deferred(self, to) {
+            return Deferral::send_empty_append(self, to, if_empty);
         }
         // lab:begin 2AB replication::send_append  hint="sends one AppendEntries that starts at the follower's nextIndex and respects flow control; from project 2C on, a follower that needs compacted entries gets a snapshot instead"
         let next = progress.next;

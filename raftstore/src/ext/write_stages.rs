@@ -40,7 +40,7 @@ thread_local! {
 
 impl<E: Engine> Peer<E> {
     /// Starts the records of the entries after index `last`, which were just proposed.
-    pub(super) fn record_proposals(&mut self, last: u64) {
+    pub(super) fn record_proposal_stage(&mut self, last: u64) {
         let (term, proposed) = (self.node.raft.term(), self.context.leases.clock_time());
         let proposals = &mut self.proposals.proposed;
         let first = proposals.partition_point(|proposal| (proposal.term, proposal.index) <= (term, last));

@@ -8,7 +8,7 @@ use proto::eraftpb::Entry;
 use raft_core::entry_size;
 
 /// A gapless run of entries that ends with the last one of the log.
-pub(super) struct EntryCache {
+pub(crate) struct EntryCache {
     entries: VecDeque<Entry>,
     bytes: u64,
     limit: u64,
@@ -21,8 +21,12 @@ impl EntryCache {
         EntryCache { entries: VecDeque::new(), bytes: 0, limit: limit as u64, idle: true }
     }
 
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Index of the oldest entry in the cache.
-    pub(super) fn first_index(&self) -> Option<u64> {
+    pub(crate) fn first_index(&self) -> Option<u64> {
         self.entries.front().map(|e| e.index)
     }
 
@@ -90,20 +94,10 @@ impl EntryCache {
     }
 
     /// Drops the entries up to `index`.
-    pub(super) fn evict_to(&mut self, index: u64) {
+    pub(crate) fn evict_to(&mut self, index: u64) {
         while self.first_index().is_some_and(|first| first <= index) {
             self.pop_front();
         }
-    }
-}
-
-impl<E: storage::Engine> super::PeerStorage<E> {
-    pub(crate) fn cached_bytes(&self) -> u64 {
-        self.cache.bytes
-    }
-
-    pub(crate) fn evict_to(&mut self, index: u64) {
-        self.cache.evict_to(index);
     }
 }
 

@@ -44,7 +44,7 @@ pub struct PeerStorage<E: Engine> {
     raft_state: RaftLocalState,
     truncated: RaftTruncatedState,
     last_term: u64,
-    cache: EntryCache,
+    pub(crate) cache: EntryCache,
     /// About how many bytes the log has, as far as it was written since the last start.
     log_bytes: u64,
     pub(crate) generation: Generation,
@@ -230,10 +230,6 @@ impl<E: Engine> PeerStorage<E> {
     /// Evicts applied entries from the cache if the region was idle since the last tick.
     pub fn on_tick(&mut self, applied: u64) {
         self.cache.evict_idle(applied);
-    }
-
-    pub(crate) fn first_cached(&self) -> Option<u64> {
-        self.cache.first_index()
     }
 
     fn read_entry(&self, index: u64) -> Result<Entry> {

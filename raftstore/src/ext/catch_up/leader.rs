@@ -139,20 +139,20 @@ impl<E: Engine> Peer<E> {
             self.ext.followers = Followers::default();
             return;
         }
-        self.update_followers();
+        self.update_paced_followers();
         let (mut followers, now) = (std::mem::take(&mut self.ext.followers.list), self.ticks.now());
         for follower in &mut followers {
             let Some(progress) = self.node.raft.tracker().get(follower.id) else { continue };
             follower.observe(progress, now);
-            if self.is_current(progress) {
+            if self.has_no_backlog(progress) {
                 (follower.sent_bytes, follower.sent_entries, follower.has_skipped_log) = (0, 0, false);
             }
         }
         let held = followers.iter().filter(|it| it.budget.is_exhausted() || it.is_stalled(now));
         self.node.defer_entries(held.map(|it| it.id).collect());
         for follower in &mut followers {
-            self.send_granted(follower);
-            self.request_batch(follower);
+            self.send_granted_backlog(follower);
+            self.request_backlog_batch(follower);
         }
         self.ext.followers.list = followers;
     }
@@ -164,7 +164,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    fn update_followers(&mut self) {
+    fn update_paced_followers(&mut self) {
         let (Followers { of, list }, term) = (&mut self.ext.followers, self.node.raft.term());
         if of.as_ref().is_some_and(|of| of.0 == term && Arc::ptr_eq(&of.1, &self.region)) {
             return;
@@ -180,17 +180,17 @@ impl<E: Engine> Peer<E> {
         list.shrink_to_fit();
     }
 
-    fn is_current(&self, progress: &Progress) -> bool {
+    fn has_no_backlog(&self, progress: &Progress) -> bool {
         progress.state == ProgressState::Replicate && progress.next > self.node.raft.committed()
     }
 
-    fn send_granted(&mut self, follower: &mut Follower) {
+    fn send_granted_backlog(&mut self, follower: &mut Follower) {
         let Some(request) = &follower.request else { return };
         let Some((grant, read)) = lock(&request.result).take() else { return };
         // An outdated read may have failed, because the log was compacted meanwhile.
         let is_due = self.node.deferred_index(follower.id) == Some(request.on_disk.start);
         follower.request = None;
-        if is_due && let Err(error) = self.send_batch(follower, read, grant.bytes()) {
+        if is_due && let Err(error) = self.send_backlog_batch(follower, read, grant.bytes()) {
             error!(self.logger, "cannot read the log"; "to" => follower.id, "error" => error);
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
         }
@@ -199,18 +199,23 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Sends the entries that were read, and fills the batch from memory: a busy log has grown since the request.
-    fn send_batch(&mut self, follower: &mut Follower, read: Result<Vec<Entry>>, max_bytes: u64) -> Result<(), String> {
-        let sent = self.send_entries(follower, read.map_err(|error| error.to_string())?);
+    fn send_backlog_batch(
+        &mut self,
+        follower: &mut Follower,
+        read: Result<Vec<Entry>>,
+        max_bytes: u64,
+    ) -> Result<(), String> {
+        let sent = self.send_backlog_entries(follower, read.map_err(|error| error.to_string())?);
         let next = self.node.deferred_index(follower.id);
         if let Some(next) = next.filter(|&next| sent < max_bytes && next >= self.first_in_memory()) {
             let entries = self.node.raft.log_entries(next, self.node.raft.last_index() + 1, max_bytes - sent);
-            self.send_entries(follower, entries.map_err(|error| error.to_string())?);
+            self.send_backlog_entries(follower, entries.map_err(|error| error.to_string())?);
         }
         Ok(())
     }
 
     /// Returns the bytes of the entries.
-    fn send_entries(&mut self, follower: &mut Follower, entries: Vec<Entry>) -> u64 {
+    fn send_backlog_entries(&mut self, follower: &mut Follower, entries: Vec<Entry>) -> u64 {
         let Some(last) = entries.last().cloned() else { return 0 };
         let (bytes, first_index) = (entries.iter().map(entry_size).sum(), entries[0].index);
         if !self.node.send_entries(follower.id, entries) {
@@ -227,10 +232,10 @@ impl<E: Engine> Peer<E> {
     /// The first entry that the log reader need not read, or may not.
     fn first_in_memory(&self) -> u64 {
         let immutable_end = self.node.raft.committed().min(self.node.raft.persisted()) + 1;
-        self.node.store().first_cached().map_or(immutable_end, |cached| cached.min(immutable_end))
+        self.node.store().cache.first_index().map_or(immutable_end, |cached| cached.min(immutable_end))
     }
 
-    fn request_batch(&mut self, follower: &mut Follower) {
+    fn request_backlog_batch(&mut self, follower: &mut Follower) {
         let now = self.ticks.now();
         let next = self.node.deferred_index(follower.id);
         let Some(next) = next.filter(|_| now >= follower.paused_until && !follower.is_stalled(now)) else {
@@ -286,7 +291,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn quorum_needs(&self, follower: &Follower) -> bool {
         let tracker = self.node.raft.tracker();
         let helps = |id| {
-            id == self.peer.id || self.is_on_live_store(id) && tracker.get(id).is_some_and(|it| self.is_current(it))
+            id == self.peer.id || self.is_on_live_store(id) && tracker.get(id).is_some_and(|it| self.has_no_backlog(it))
         };
         tracker.voters().contains(follower.id) && tracker.voters().vote_result(|id| Some(helps(id))) != VoteResult::Won
     }

@@ -95,6 +95,6 @@ pub(crate) fn after_batch<E: Engine>(peer: &Peer<E>, replaced: &[Bytes]) {
 
 /// The round's writes are proposed after the index `last`, none of them before the time `started`.
 pub(crate) fn after_writes<E: Engine>(peer: &mut Peer<E>, last: u64, started: u64) {
-    peer.record_proposals(last);
+    peer.record_proposal_stage(last);
     peer.track_write(started);
 }

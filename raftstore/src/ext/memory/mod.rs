@@ -275,16 +275,16 @@ impl<E: Engine> Peer<E> {
             account.cached.set(&quotas.cached, cached);
             quotas.cached.admits(cached)
         };
-        if fits(self.node.store().cached_bytes()) {
+        if fits(self.node.store().cache.bytes()) {
             return;
         }
         // Applied entries go first, because this thread would have to read the others back.
-        self.node.mut_store().evict_to(applying.min(persisted));
-        if !fits(self.node.store().cached_bytes()) {
+        self.node.mut_store().cache.evict_to(applying.min(persisted));
+        if !fits(self.node.store().cache.bytes()) {
             account.unstable.release_to(position(persisted));
             account.cached.set(&quotas.cached, 0);
             self.node.evict_persisted_entries();
-            self.node.mut_store().evict_to(persisted);
+            self.node.mut_store().cache.evict_to(persisted);
         }
     }
 }

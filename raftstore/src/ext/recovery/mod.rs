@@ -21,7 +21,6 @@ mod pending_removal;
 pub mod quarantine;
 #[cfg(not(core_only))]
 pub mod reinstate;
-#[cfg(not(core_only))]
 pub mod repair;
 pub(super) mod replica_query;
 pub(super) mod salvage;

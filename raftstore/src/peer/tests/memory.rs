@@ -112,7 +112,7 @@ fn entry_caches_share_a_quota() {
         assert!(replicate(peer), "durable entries without a quorum block other regions");
         settle(peer);
     }
-    assert_eq!(peers.iter().filter(|peer| peer.node.store().cached_bytes() > 0).count(), 6);
+    assert_eq!(peers.iter().filter(|peer| peer.node.store().cache.bytes() > 0).count(), 6);
 }
 
 #[test]
