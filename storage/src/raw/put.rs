@@ -1,11 +1,14 @@
-//! Raw writes: put and batch put, with an optional TTL.
+//! The raw put, with an optional TTL.
 
 use bytes::Bytes;
 use proto::kvrpcpb;
 
-use super::{Pair, RawStore, raw_cf, value};
+use super::{RawStore, raw_cf, value};
 use crate::kv::AnyStorage;
-use crate::{Error, Modify, Result};
+use crate::{Modify, Result};
+
+#[allow(unused_imports, reason = "solutions from earlier handouts may use them")]
+use {super::Pair, crate::Error};
 
 impl<S: AnyStorage> RawStore<S> {
     /// Sets `key` to `value`; it expires after `ttl` seconds, or never if that is 0.
@@ -17,33 +20,5 @@ impl<S: AnyStorage> RawStore<S> {
         let value = value::encode(&value, value::expiry(self.now(), ttl));
         self.storage.write(ctx, vec![Modify::Put { cf, key, value }], None).await
         // lab:end
-    }
-
-    /// Writes all `pairs` atomically; for a repeated key the last value wins. `ttls` is empty (no pair expires), or has
-    /// one TTL for all pairs, or one for each.
-    pub async fn batch_put(&self, ctx: &kvrpcpb::Context, cf: &str, pairs: Vec<Pair>, ttls: &[u64]) -> Result<()> {
-        let cf = raw_cf(cf)?;
-        for (key, value) in &pairs {
-            self.limits.check_key(key)?;
-            self.limits.check_value(value)?;
-        }
-        if pairs.is_empty() {
-            return Ok(());
-        }
-        let now = self.now();
-        let expiry_of = |index: usize| match ttls {
-            [] => Ok(value::NEVER),
-            [ttl] => Ok(value::expiry(now, *ttl)),
-            ttls if ttls.len() == pairs.len() => Ok(value::expiry(now, ttls[index])),
-            ttls => Err(Error::TtlCount { ttls: ttls.len(), pairs: pairs.len() }),
-        };
-        let modifies = pairs
-            .iter()
-            .enumerate()
-            .map(|(index, (key, value))| {
-                Ok(Modify::Put { cf, key: key.clone(), value: value::encode(value, expiry_of(index)?) })
-            })
-            .collect::<Result<Vec<_>>>()?;
-        self.storage.write(ctx, modifies, None).await
     }
 }

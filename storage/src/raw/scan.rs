@@ -1,4 +1,4 @@
-//! Raw scans, forward and reverse, over one range or several.
+//! Raw scans, forward and reverse.
 //!
 //! A range is clamped to the reader's region instead of being rejected; the service rejects only a reverse scan that
 //! starts above the region. Limits count only unexpired pairs. A response that exceeds its memory quota is an error,
@@ -50,23 +50,7 @@ impl<S: AnyStorage> RawStore<S> {
         // lab:end
     }
 
-    /// Runs several scans on one snapshot, each with its own limit, and concatenates their results.
-    pub async fn batch_scan(&self, ctx: &kvrpcpb::Context, cf: &str, scans: &[Scan]) -> Result<Vec<Pair>> {
-        let cf = raw_cf(cf)?;
-        scans.iter().try_for_each(|scan| self.check_scan(scan))?;
-        if scans.iter().all(|scan| scan.limit == 0) {
-            return Ok(Vec::new());
-        }
-        let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
-        let now = self.now();
-        let mut pairs = Vec::new();
-        for scan in scans {
-            pairs.append(&mut scan_region(&region, cf, scan, now, &*self.quota)?);
-        }
-        Ok(pairs)
-    }
-
-    fn check_scan(&self, scan: &Scan) -> Result<()> {
+    pub(super) fn check_scan(&self, scan: &Scan) -> Result<()> {
         self.limits.check_scan_limit(scan.limit)?;
         let (lower, upper) = scan.bounds();
         check_range(lower, upper)
@@ -74,7 +58,7 @@ impl<S: AnyStorage> RawStore<S> {
 }
 
 /// Scans the part of the range that is in the region. `quota` is charged for each returned pair.
-fn scan_region<R: Reader>(
+pub(super) fn scan_region<R: Reader>(
     region: &RegionReader<R>,
     cf: Cf,
     scan: &Scan,
