@@ -50,12 +50,15 @@
 // | `storage.rs` | The interface to the application's persisted log |
 // | `config.rs` | Settings and their validation |
 // | `status.rs`, `fingerprint.rs` | A node's status for display, and a hash of its state for tests |
+// | `direct.rs` | Drives a node for the playground, without a `Ready` loop |
 // | `error.rs`, `invariant.rs` | Errors and invariant checks |
 // | `rng.rs`, `util.rs` | Seeded random numbers and entry sizes |
 
 mod check_quorum;
 mod config;
 mod deferral;
+#[cfg(feature = "test")]
+mod direct;
 mod election;
 mod error;
 pub mod fingerprint;

@@ -7,6 +7,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sim_kit::clock::VirtualTime;
+use sim_kit::trace::{DEFAULT_CAPACITY, Trace};
+use sim_kit::verdict;
 
 use crate::txn_fixture::long;
 
@@ -64,14 +67,43 @@ pub struct Failure {
     pub history: Vec<String>,
 }
 
+impl Failure {
+    /// Writes the history for the trace viewer, with a lane for each transaction, and returns where it is.
+    pub fn write_page(&self, name: &str, seed: u64, replay: &str) -> String {
+        let (mut trace, mut lanes) = (Trace::new(DEFAULT_CAPACITY), Vec::new());
+        for (step, line) in (1..).zip(&self.history) {
+            let name = lane_of(line);
+            let lane = lanes.iter().position(|(it, _)| *it == name).unwrap_or_else(|| {
+                lanes.push((name.clone(), 0));
+                lanes.len() - 1
+            });
+            let (fields, last) = (vec![("what", line.clone().into()), ("lane", name.into())], &mut lanes[lane].1);
+            trace.begin_step(step, VirtualTime::ZERO);
+            *last = trace.record(*last, "program", lane as u64 + 1, 0, fields);
+        }
+        let (name, details, replay) = (name.to_owned(), self.reason.as_str().into(), replay.into());
+        let step = trace.len();
+        trace.publish(&verdict::Failure { id: "HISTORY", name, seed, step, details, replay, ..Default::default() })
+    }
+}
+
+/// The transaction that sent the request in a line of a history. Reads share a lane.
+fn lane_of(line: &str) -> String {
+    let request = line.split(" returns ").next().unwrap_or(line);
+    let start_ts = request.split_once("transaction ").and_then(|(_, rest)| rest.split([' ', ':']).next());
+    start_ts.map_or("others".to_owned(), |start_ts| format!("txn {start_ts}"))
+}
+
 /// Runs `steps`. If they fail, panics with a failing history from which no run of adjacent steps can be removed.
 ///
 /// `run` must accept every subsequence of `steps`.
 pub fn check_steps<S: Clone>(test: &str, seed: u64, steps: Vec<S>, run: impl Fn(&[S]) -> Result<(), Failure>) {
     let Err(failure) = run(&steps) else { return };
     let (_, failure) = shortest(steps, failure, run);
+    let replay = format!("make replay-test TEST={test} SEEDS={seed}");
+    let page = failure.write_page(test, seed, &replay);
     let (reason, history) = (failure.reason, failure.history.join("\n  "));
-    panic!("{reason}\nreplay: make replay-test TEST={test} SEEDS={seed}\nshortest history found:\n  {history}");
+    panic!("{reason}\nreplay: {replay}\n  trace   {page}\nshortest history found:\n  {history}");
 }
 
 /// Shrinks `steps`, which end in `failure`.

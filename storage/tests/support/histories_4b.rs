@@ -9,7 +9,7 @@ use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{CommitRequest, GetRequest, Mutation, Op, PrewriteRequest};
 use storage::mvcc::{Lock, LockKind};
 
-use crate::histories::{Random, describe_value};
+use crate::histories::{Failure, Random, describe_value};
 use crate::txn_fixture::Fixture;
 
 const KEYS: [&str; 3] = ["a", "ab", "b"];
@@ -22,7 +22,10 @@ pub fn check(seed: u64) {
         let mut history = History::new(random);
         if let Err(wrong) = (0..STEPS).try_for_each(|_| history.step()) {
             let replay = format!("make replay-test TEST=random_histories_4b SEEDS={seed}");
-            panic!("{wrong}\nreplay: {replay}\nsteps on that key:\n  {}", history.steps_on_last_key().join("\n  "));
+            let related = history.steps_on_last_key().join("\n  ");
+            let failure = Failure { reason: wrong, history: history.log.into_iter().map(|(_, step)| step).collect() };
+            let page = failure.write_page("random_histories_4b", seed, &replay);
+            panic!("{}\nreplay: {replay}\n  trace   {page}\nsteps on that key:\n  {related}", failure.reason);
         }
     }
 }

@@ -208,6 +208,12 @@ impl Trace {
         fs::write(&path, page::render(failure, self))?;
         Ok(path)
     }
+
+    /// Writes to the [`default_folder`], and returns the page's path or the error, as text for a report.
+    pub fn publish(&self, failure: &Failure) -> String {
+        let written = self.write(&default_folder(), failure);
+        written.map_or_else(|error| format!("not written: {error}"), |path| path.display().to_string())
+    }
 }
 
 /// Where failing runs leave their traces: `lab` in `CARGO_TARGET_DIR`, or else `target/lab` of the tree in which the

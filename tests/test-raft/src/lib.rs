@@ -16,6 +16,7 @@
 //! | [`campaign`] | randomised simulation: draws actions from a seed, then ends all faults (`make sim-raft`) |
 //! | [`check`] | model checking: explores every order of events in a small group (`make check-raft`) |
 //! | [`contract`] | checks an unfinished node for determinism, panics and persistence (`make check-contract`) |
+//! | [`timeline`] | a group with a clock, which a user drives (`make playground`) |
 //! | [`panics`] | turns a panic in the code under test into a result |
 //!
 //! None of this code runs in a cluster.
@@ -30,5 +31,6 @@ pub mod group;
 #[cfg(test)]
 mod hunt;
 pub mod invariants;
+pub mod timeline;
 
 pub use sim_kit::panics;

@@ -23,7 +23,11 @@ fn bug_hunt() -> ExitCode {
     if is_set("HUNT_TRACE") {
         println!("{}", failure.history.join("\n"));
     }
-    let shrink = if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" };
-    println!("\nFAIL hunt  seed {seed}\n  {}\n  replay  make test-hunt SEED={seed}{shrink}", failure.reason);
+    let replay = format!("make test-hunt SEED={seed}{}", if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" });
+    println!("\nFAIL hunt  seed {seed}\n  {}", failure.reason);
+    if is_set("HUNT_TRACE") {
+        println!("  trace   {}", failure.write_page("hunt", seed, &replay));
+    }
+    println!("  replay  {replay}");
     ExitCode::FAILURE
 }

@@ -29,4 +29,6 @@ const FIRST_CLIENT = 1_000_000;
 const isClient = node => node >= FIRST_CLIENT;
 /** Whether the run is one Raft group outside of any store, as in the design track. Its members are nodes. */
 let isBareGroup = false;
-const nodeName = node => isClient(node) ? `client ${node - FIRST_CLIENT}` : `${isBareGroup ? 'node' : 'store'} ${node}`;
+/** The lanes that are named by their events, such as those of transactions. */
+const laneNames = new Map();
+const nodeName = node => laneNames.get(node) ?? (isClient(node) ? `client ${node - FIRST_CLIENT}` : `${isBareGroup ? 'node' : 'store'} ${node}`);

@@ -113,7 +113,7 @@ $('help').onclick = () => $('keys').showModal();
 onresize = filter;
 
 for (const [id, list] of [['region', regions], ['store', nodes]]) {
-  const option = one => el('option', { value: one }, id === 'store' && isClient(one) ? nodeName(one) : one);
+  const option = one => el('option', { value: one }, id === 'store' && (isClient(one) || laneNames.has(one)) ? nodeName(one) : one);
   $(id).append(el('option', { value: 0 }, 'all'), ...list.map(option));
   $(id).parentElement.hidden = list.length === 0;
 }

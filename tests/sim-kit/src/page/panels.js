@@ -12,7 +12,7 @@ function showMoment(one) {
     found.length > limit ? el('small', {}, `and ${found.length - limit} more`) : ''];
   const root = because.at(-1) ?? one, isCut = root.cause && !event(root.cause);
   $('moment').replaceChildren(
-    el('h2', {}, `Step ${one.step}, ${(one.vtime / 1000).toFixed(1)} ms${place(one) ? `, ${place(one)}` : ''}`),
+    el('h2', {}, `Step ${one.step}${hasClock ? `, ${(one.vtime / 1000).toFixed(1)} ms` : ''}${place(one) ? `, ${place(one)}` : ''}`),
     el('p', {}, words(one)),
     ...list('Causes', because.filter(other => other.kind !== 'poll' && other.kind !== 'end of poll'), 8),
     isCut ? el('small', {}, 'Earlier causes are older than this trace.') : '',

@@ -7,6 +7,10 @@ const first = events[0]?.id ?? 1;
 const event = id => events[id - first];
 const causeOf = one => event(one.cause);
 
+for (const one of events) if (one.lane) laneNames.set(one.store, one.lane);
+/** Some simulations have only steps. */
+const hasClock = events.some(one => one.vtime);
+
 /** What followed at once from each event. */
 const followers = new Map();
 for (const one of events) {

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use test_raft::contract::{Outcome, Stage, check};
+use test_raft::contract::{Outcome, Stage, check, write_page};
 
 /// Checks that a Raft node is deterministic, does not panic on valid messages, and persists its state before sending.
 #[derive(Parser)]
@@ -28,6 +28,9 @@ fn main() -> ExitCode {
             Some(Outcome::Unwritten(piece)) => println!("{:<45} skipped, not implemented yet: {piece}", stage.title()),
             Some(Outcome::Broken(breach)) => {
                 println!("{:<45} FAILED\n\n{breach}", stage.title());
+                if let Some(page) = write_page(stage, &breach) {
+                    println!("  trace    {page}");
+                }
                 return ExitCode::FAILURE;
             }
         }

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use test_raft::campaign::{Campaign, Failure, Options, run_seed};
+use test_raft::campaign::{Campaign, Failure, Options, run_seed, write_page};
 use test_raft::group::{Breakage, Counts};
 
 /// Simulates Raft groups under faults, and checks the invariants after every step.
@@ -62,7 +62,7 @@ fn campaign(seeds: Range<u64>, options: &Options) -> ExitCode {
             }
             Err(failure) => {
                 print_totals(clean, &counts, started);
-                return fail(&failure);
+                return fail(&failure, options);
             }
         }
         if reported.elapsed().as_secs() >= 10 {
@@ -74,8 +74,11 @@ fn campaign(seeds: Range<u64>, options: &Options) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn fail(failure: &Failure) -> ExitCode {
+fn fail(failure: &Failure, options: &Options) -> ExitCode {
     println!("{failure}");
+    if let Some(page) = write_page(failure.seed, options) {
+        println!("  trace   {page}");
+    }
     ExitCode::FAILURE
 }
 
@@ -102,7 +105,7 @@ fn replay(seed: u64, options: &Options) -> ExitCode {
         }
         (Err(failure), _) | (_, Err(failure)) => {
             println!("seed {seed}: digest {digest:016x}");
-            fail(&failure)
+            fail(&failure, options)
         }
     }
 }

@@ -57,10 +57,10 @@ impl Campaign {
     }
 
     /// The same for code that is being written: with the settings of the lab, and only on demand with logs that are cut, and with members and leaders that change.
-    pub(crate) fn of_lab(seed: u64, snapshots: bool, members: bool) -> Self {
+    pub(crate) fn of_lab(seed: u64, snapshots: bool, members: bool, in_words: bool) -> Self {
         let mut rng = Rng::new(seed);
         let mix = Mix::draw(&mut rng, seed).of_lab(snapshots, members);
-        Campaign::with(seed, rng, mix, &Options::default())
+        Campaign::with(seed, rng, mix, &Options { in_words, breakage: None })
     }
 
     pub(crate) fn with(seed: u64, rng: Rng, mix: Mix, options: &Options) -> Self {
@@ -90,6 +90,13 @@ impl Campaign {
         }
         self.heal()
     }
+}
+
+/// Runs a seed again. If it fails, writes its page for the trace viewer, and returns where that is.
+pub fn write_page(seed: u64, options: &Options) -> Option<String> {
+    let mut campaign = Campaign::new(seed, &Options { in_words: true, ..*options });
+    let failure = campaign.run().err()?;
+    campaign.world.write_page("sim-raft", seed, &failure.violation, &format!("make sim-raft REPLAY={seed}"))
 }
 
 /// Runs one seed.

@@ -37,3 +37,22 @@ fn every_broken_promise_of_the_owner_is_noticed_by_its_rule() {
         assert!(breakage.caught_by().contains(&failure.violation.id), "{}: {failure}", breakage.name());
     }
 }
+
+#[test]
+fn a_failed_seed_has_a_page_in_which_each_arrival_follows_from_its_send() {
+    let options = Options { breakage: Some(Breakage::HeartbeatsCommitTooMuch), in_words: false };
+    let failure = (0..5000).find_map(|seed| run_seed(seed, &options).err()).unwrap();
+    let page = std::fs::read_to_string(super::write_page(failure.seed, &options).unwrap()).unwrap();
+    assert!(page.contains(&format!(r#""rule":"{}""#, failure.violation.id)));
+
+    let mut campaign = super::Campaign::new(failure.seed, &Options { in_words: true, ..options });
+    assert_eq!(campaign.run().unwrap_err().step, failure.step);
+    let recorder = campaign.world.trace.recorder.unwrap();
+    let events = Vec::from_iter(recorder.events.events());
+    let arrivals = Vec::from_iter(events.iter().filter(|it| ["deliver", "drop"].contains(&it.kind)));
+    assert!(!arrivals.is_empty());
+    for arrival in arrivals {
+        let send = events[arrival.cause as usize - 1];
+        assert_eq!((send.kind, &send.fields[0]), ("send", &("to", arrival.store.into())));
+    }
+}

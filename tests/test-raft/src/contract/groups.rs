@@ -4,7 +4,7 @@ use proto::eraftpb::Message;
 use raft_core::Role;
 
 use super::words::{CAMPAIGN, TICK_OF_LEADER, TICK_OF_OTHERS, function_for, note};
-use super::{Run, Stage, Step, Trouble};
+use super::{NAME, Run, Stage, Step, Trouble};
 use crate::campaign::Campaign;
 use crate::group::{Action, Member, describe};
 use crate::invariants::Violation;
@@ -16,10 +16,22 @@ const ACTIONS: usize = 1000;
 pub(super) fn run(stage: Stage, seed: u64) -> Run {
     let mut steps = Vec::new();
     let end = capture(|| {
-        let mut campaign = Campaign::of_lab(seed, stage >= Stage::Snapshots, stage >= Stage::Members);
+        let mut campaign = campaign(stage, seed, false);
         (0..ACTIONS).try_for_each(|_| step(&mut campaign, &mut steps))
     });
     Run::of(steps, end)
+}
+
+fn campaign(stage: Stage, seed: u64, in_words: bool) -> Campaign {
+    Campaign::of_lab(seed, stage >= Stage::Snapshots, stage >= Stage::Members, in_words)
+}
+
+/// Runs a seed again, and writes its page if it fails.
+pub(super) fn write_page(stage: Stage, seed: u64) -> Option<String> {
+    let mut campaign = capture(|| campaign(stage, seed, true)).ok()?;
+    let end = capture(|| (0..ACTIONS).try_for_each(|_| step(&mut campaign, &mut Vec::new())));
+    let violation = Run::of(Vec::new(), end).trouble?.into_violation();
+    campaign.world.write_page(NAME, seed, &violation, &format!("make {NAME} SEED={seed}"))
 }
 
 fn step(campaign: &mut Campaign, steps: &mut Vec<Step>) -> Result<(), Trouble> {

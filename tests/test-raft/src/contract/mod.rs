@@ -23,7 +23,14 @@ mod words;
 
 pub use words::Breach;
 
+use sim_kit::clock::VirtualTime;
+use sim_kit::trace::{DEFAULT_CAPACITY, Trace};
+use sim_kit::verdict::Failure;
+
+use crate::campaign::panics::as_violation;
 use crate::invariants::Violation;
+
+const NAME: &str = "check-contract";
 
 /// What is looked at, in the order in which a student can have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +95,16 @@ enum Trouble {
     Rule(Violation),
 }
 
+impl Trouble {
+    fn into_violation(self) -> Violation {
+        match self {
+            Self::Panic(panic) => as_violation(panic),
+            Self::Unsaved(message) => Violation { id: "R-PERSIST", message },
+            Self::Rule(violation) => violation,
+        }
+    }
+}
+
 /// A run: all that happened, and what ended it early.
 struct Run {
     steps: Vec<Step>,
@@ -132,3 +149,19 @@ pub fn check(stage: Stage, seed: u64) -> Outcome {
 
 /// How the panic of a `todo!` begins.
 const UNWRITTEN: &str = "not yet implemented: ";
+
+/// Writes the page of a breach for the trace viewer, and returns where it is. Nondeterminism has none.
+pub fn write_page(stage: Stage, breach: &Breach) -> Option<String> {
+    let seed = breach.seed;
+    if stage >= Stage::Crashes {
+        return groups::write_page(stage, seed);
+    }
+    let (run, mut trace) = (Run::new(stage, seed), Trace::new(DEFAULT_CAPACITY));
+    let Violation { id, message } = run.trouble?.into_violation();
+    for (number, Step { node, words, .. }) in (1..).zip(run.steps) {
+        trace.begin_step(number, VirtualTime::ZERO);
+        trace.record(0, "program", node, 0, vec![("what", words.into()), ("lane", format!("node {node}").into())]);
+    }
+    let (name, step, replay) = (NAME.to_owned(), trace.len(), format!("make {NAME} SEED={seed}").into());
+    Some(trace.publish(&Failure { id, name, seed, step, details: message.into(), replay, ..Failure::default() }))
+}

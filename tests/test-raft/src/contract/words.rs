@@ -21,7 +21,7 @@ pub struct Breach {
     what: String,
     look_at: String,
     before: Vec<String>,
-    seed: u64,
+    pub(super) seed: u64,
 }
 
 impl Breach {

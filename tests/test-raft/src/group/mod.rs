@@ -21,6 +21,7 @@ mod observe;
 mod owner;
 mod perform;
 mod reads;
+mod recorder;
 mod reshape;
 mod rng;
 mod seen;

@@ -38,6 +38,7 @@ impl World {
         member.hear(&cause, &now, &before);
         self.counts.leaders += u64::from(now.role == Role::Leader && !now.same_reign(&before));
         let Some(member) = self.group.members.get(&id) else { return Ok(()) };
+        self.trace.record(|it| it.observe(member, &before));
         let step = Step {
             before,
             now,

@@ -34,6 +34,19 @@ impl World {
         Ok(true)
     }
 
+    /// Persists, sends and applies all that a node has, without project 2AC. Unless it `replicates`, also without 2AB.
+    pub(crate) fn settle(&mut self, id: u64, replicates: bool) -> Outcome {
+        let Some(member) = self.group.members.get_mut(&id) else { return Ok(false) };
+        let Some(node) = member.node_mut() else { return Ok(false) };
+        let ready = node.persist_directly(replicates);
+        member.synced = *member.disk().hard_state();
+        member.to_apply.extend(ready.committed_entries.iter().cloned());
+        self.rules.check(&Event::Taken { node: id, ready: &ready })?;
+        self.observe(id, Cause::Persisted)?;
+        self.send(id, ready.messages)?;
+        self.perform(&Action::Apply(id, usize::MAX))
+    }
+
     pub(super) fn write(&mut self, id: u64, count: usize, action: &Action) -> Outcome {
         let Some(member) = self.group.members.get_mut(&id) else { return Ok(false) };
         if member.writes.is_empty() || member.node().is_none() {
@@ -131,12 +144,14 @@ impl World {
     fn send(&mut self, id: u64, messages: Vec<Message>) -> Result<(), Violation> {
         for mut message in messages {
             let Some(member) = self.group.members.get(&id) else { break };
-            self.rules.check(&Event::Sent { member, message: &message })?;
+            let checked = self.rules.check(&Event::Sent { member, message: &message });
             if self.group.breakage == Some(Breakage::HeartbeatsCommitTooMuch)
                 && message.msg_type() == MessageType::MsgHeartbeat
             {
                 message.commit = member.seen.marks.commit;
             }
+            self.trace.record(|it| it.send(&message));
+            checked?;
             self.group.wire.push_back(message);
         }
         Ok(())

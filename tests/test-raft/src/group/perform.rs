@@ -17,6 +17,13 @@ impl World {
     /// The first rule that does not hold any more.
     pub fn perform(&mut self, action: &Action) -> Outcome {
         self.step += 1;
+        self.trace.record(|it| it.begin(self.step, action));
+        let outcome = self.dispatch(action);
+        self.trace.record(|it| it.end(!matches!(outcome, Ok(false))));
+        outcome
+    }
+
+    fn dispatch(&mut self, action: &Action) -> Outcome {
         match *action {
             Action::Tick(node) => {
                 if let Some(member) = self.group.members.get_mut(&node) {
@@ -53,7 +60,7 @@ impl World {
                 None => Ok(false),
             },
             Action::Drop(position) => match self.group.wire.remove(position) {
-                Some(message) => self.lose(message, action),
+                Some(message) => self.lose(message, action, "loss"),
                 None => Ok(false),
             },
             Action::TakeReady(node) => self.take_ready(node, action),
@@ -187,8 +194,9 @@ impl World {
         let link_works = !self.group.cut.contains(&(message.from, to));
         let running = self.group.members.get(&to).is_some_and(|member| member.node().is_some());
         if !link_works || !running {
-            return self.lose(message, action);
+            return self.lose(message, action, if running { "cut" } else { "down" });
         }
+        self.trace.record(|it| it.arrive(&message, None));
         self.report_snapshot(&message, true)?;
         self.counts.delivered += 1;
         let Some(node) = self.group.members.get_mut(&to).and_then(|member| member.node_mut()) else { return Ok(false) };
@@ -200,7 +208,8 @@ impl World {
         Ok(true)
     }
 
-    fn lose(&mut self, message: Message, action: &Action) -> Outcome {
+    fn lose(&mut self, message: Message, action: &Action, why: &'static str) -> Outcome {
+        self.trace.record(|it| it.arrive(&message, Some(why)));
         self.report_snapshot(&message, false)?;
         self.counts.lost += 1;
         self.trace.note(action);

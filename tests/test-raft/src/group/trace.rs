@@ -3,18 +3,32 @@
 use std::hash::{Hash, Hasher};
 
 use super::Digest;
+use super::recorder::Recorder;
 
 /// The trace of one run. Two runs with the same digest did the same.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     digest: Digest,
     lines: Option<Vec<String>>,
+    pub(crate) recorder: Option<Box<Recorder>>,
 }
 
 impl Trace {
-    /// A trace that keeps its lines.
+    /// A trace that keeps its lines, and the events for the trace viewer.
     pub fn in_words() -> Self {
-        Trace { lines: Some(Vec::new()), ..Trace::default() }
+        Trace { lines: Some(Vec::new()), ..Trace::recorded() }
+    }
+
+    /// A trace that keeps only the events.
+    pub(crate) fn recorded() -> Self {
+        Trace { recorder: Some(Box::new(Recorder::new())), ..Trace::default() }
+    }
+
+    /// Calls `work` if events are kept.
+    pub(crate) fn record(&mut self, work: impl FnOnce(&mut Recorder)) {
+        if let Some(recorder) = &mut self.recorder {
+            work(recorder);
+        }
     }
 
     /// Notes an event.

@@ -5,10 +5,11 @@ use std::hash::{Hash, Hasher};
 
 use proto::eraftpb::{ConfState, Message};
 use raft_core::Config;
+use sim_kit::verdict::{Failure, FailureKind};
 use slog::Logger;
 
 use super::{Breakage, Counts, Digest, Machine, Member, Trace, digest_of};
-use crate::invariants::Rules;
+use crate::invariants::{Rules, Violation};
 
 /// Where the log of a new group starts: founders begin with a snapshot here, so that a node that joins later needs one too.
 pub const FOUNDED_AT: u64 = 1;
@@ -68,6 +69,15 @@ impl World {
             world.observe_start(config.id).expect("a new group passes all checks");
         }
         world
+    }
+
+    /// Writes the page of a recorded run that ended in `violation`, and returns where it is.
+    pub(crate) fn write_page(&mut self, name: &str, seed: u64, violation: &Violation, replay: &str) -> Option<String> {
+        let (id, details, step) = (violation.id, violation.message.as_str().into(), self.step);
+        let kind = if id.starts_with("L-") { FailureKind::Stuck } else { FailureKind::Safety };
+        let failure =
+            Failure { kind, id, name: name.to_owned(), seed, step, details, trace: None, replay: replay.into() };
+        Some(self.trace.recorder.as_mut()?.write_page(&failure))
     }
 
     /// A hash of everything that decides what can happen from here on, timers excluded, and of what the rules remember.

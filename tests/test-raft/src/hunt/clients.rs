@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::group::{Action, Member, World};
+use crate::group::{Action, Member, Trace, World};
 use crate::invariants::Violation;
 
 struct Write {
@@ -41,6 +41,11 @@ impl Write {
     }
 }
 
+fn remark(trace: &mut Trace, step: u64, node: u64, text: impl Fn() -> String) {
+    trace.line(|| format!("{step:>5}  {}", text()));
+    trace.record(|it| it.remark(node, text()));
+}
+
 impl Clients {
     /// Performs an action, and checks the responses that it makes possible. Returns whether it did anything.
     pub fn perform(&mut self, world: &mut World, action: &Action) -> Result<bool, Violation> {
@@ -54,11 +59,11 @@ impl Clients {
             Action::Propose(node, _) if marks(world, node).last > last_before => {
                 let (index, term) = (marks(world, node).last, marks(world, node).term);
                 self.writing.push(Write { number, node, index, term, step });
-                world.trace.line(|| format!("{step:>5}  client: sends write {number} to n{node}"));
+                remark(&mut world.trace, step, node, || format!("client: sends write {number} to n{node}"));
             }
             Action::Read(node) | Action::ForwardRead(node) => {
                 self.reading.insert(number, Read { node, step, index: None });
-                world.trace.line(|| format!("{step:>5}  client: sends read {number} to n{node}"));
+                remark(&mut world.trace, step, node, || format!("client: sends read {number} to n{node}"));
             }
             Action::Crash(node, ..) => {
                 self.writing.retain(|write| write.node != node);
@@ -68,7 +73,9 @@ impl Clients {
                 for state in world.group.members[&node].writes.back().iter().flat_map(|ready| &ready.read_states) {
                     let number = state.request_ctx[..].try_into().map_or(0, u64::from_be_bytes);
                     self.reading.entry(number).and_modify(|read| read.index = Some(state.index));
-                    world.trace.line(|| format!("{step:>5}  n{node} may serve read {number} at index {}", state.index));
+                    remark(&mut world.trace, step, node, || {
+                        format!("n{node} may serve read {number} at index {}", state.index)
+                    });
                 }
                 self.respond(world, node)?;
             }
@@ -83,7 +90,7 @@ impl Clients {
         let wrong = |message| Err(Violation { id: super::VISIBLE, message });
         for write in self.writing.extract_if(.., |write| write.node == node && write.is_applied_by(member)) {
             let write = Write { step, ..write };
-            world.trace.line(|| format!("{step:>5}  client: write {} is acknowledged", write.number));
+            remark(&mut world.trace, step, node, || format!("client: write {} is acknowledged", write.number));
             if let Some(other) = self.written.iter().find(|other| other.index == write.index) {
                 return wrong(format!("{}\n{} too", other.describe(), write.describe()));
             }
@@ -91,7 +98,7 @@ impl Clients {
         }
         let is_served = |read: &Read| read.node == node && read.index.is_some_and(|it| it <= member.machine.applied);
         for (number, read) in self.reading.iter().filter(|(_, read)| is_served(read)) {
-            world.trace.line(|| format!("{step:>5}  client: read {number} returns"));
+            remark(&mut world.trace, step, node, || format!("client: read {number} returns"));
             if let Some(write) = self.written.iter().find(|it| it.step < read.step && !it.is_applied_by(member)) {
                 return wrong(format!(
                     "{}\nstep {}: a client sent read {number} to n{node}\nstep {step}: the response lacked write {}",

@@ -165,7 +165,8 @@ fn bug_hunt() -> ExitCode {
         Err(violation) if is_set("HUNT_SHRINK") => {
             let steps = shrink(seed, run.steps.clone(), violation.id);
             println!("\nshrunk from {} to {} steps", run.steps.len(), steps.len());
-            outcome = Run::new(seed, true).replay(&steps);
+            run = Run::new(seed, true);
+            outcome = run.replay(&steps);
         }
         Ok(()) if !is_set("HUNT_CLIENTS") => {
             outcome = capture(|| run.campaign.heal()).unwrap_or_else(|panic| Err(panics::as_violation(panic)));
@@ -173,10 +174,14 @@ fn bug_hunt() -> ExitCode {
         _ => {}
     }
     match outcome {
-        Err(Violation { id, message }) if id == VISIBLE || !is_set("HUNT_CLIENTS") => {
-            let (nodes, message) = (run.campaign.world.group.members.len(), message.replace('\n', "\n  "));
-            println!("\nFAIL hunt  seed {seed}  {id}  ({nodes} voters)\n  {message}");
-            println!("  replay  make test-hunt SEED={seed}{}", if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" });
+        Err(violation) if violation.id == VISIBLE || !is_set("HUNT_CLIENTS") => {
+            let (world, message) = (&mut run.campaign.world, violation.message.replace('\n', "\n  "));
+            println!("\nFAIL hunt  seed {seed}  {}  ({} voters)\n  {message}", violation.id, world.group.members.len());
+            let replay = format!("make test-hunt SEED={seed}{}", if is_set("HUNT_SHRINK") { " SHRINK=1" } else { "" });
+            if let Some(page) = world.write_page("hunt", seed, &violation, &replay) {
+                println!("  trace   {page}");
+            }
+            println!("  replay  {replay}");
             ExitCode::FAILURE
         }
         _ => ExitCode::SUCCESS,

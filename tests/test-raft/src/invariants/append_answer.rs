@@ -13,6 +13,8 @@ use super::{Cause, Event, Rule};
 #[derive(Clone, Debug, Default, Hash)]
 pub struct AppendsAreAnswered {
     owed: BTreeMap<u64, BTreeMap<u64, usize>>,
+    /// Whether `has_ready` may be unwritten. The owner then takes a node's messages after every step.
+    pub(super) is_before_raw_node: bool,
 }
 
 impl AppendsAreAnswered {
@@ -35,8 +37,8 @@ impl Rule for AppendsAreAnswered {
                     }
                     _ => {}
                 }
-                let silent = step.member.node().is_some_and(|node| !node.has_ready());
-                match self.owed.get(&id).filter(|_| silent).and_then(|owed| owed.keys().next()) {
+                let is_silent = || !self.is_before_raw_node && step.member.node().is_some_and(|node| !node.has_ready());
+                match self.owed.get(&id).filter(|_| is_silent()).and_then(|owed| owed.keys().next()) {
                     Some(to) => Self::fail(id, *to),
                     None => Ok(()),
                 }

@@ -65,6 +65,11 @@ macro_rules! rules {
 }
 
 impl Rules {
+    /// From now on, no rule calls an exercise of project 2AC.
+    pub(crate) fn avoid_raw_node(&mut self) {
+        self.append_answer.is_before_raw_node = true;
+    }
+
     /// A read about which node `id` owes a word in this life.
     pub fn owed_read(&self, id: u64, life: u64) -> Option<u64> {
         self.read.owed(id, life).next()
