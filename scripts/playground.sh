@@ -17,7 +17,7 @@ build() {
     say "installing the Rust target $TARGET with rustup"
     rustup target add "$TARGET"
   fi
-  cargo build -q -p playground --lib --target "$TARGET" --profile playground
+  cargo build -p playground --lib --target "$TARGET" --profile playground
   folder=$(target_folder)/playground-page
   mkdir -p "$folder"
   {
@@ -27,7 +27,10 @@ build() {
     echo '</style><script type=text/plain id=module>'
     base64 <"$(target_folder)/$TARGET/playground/playground.wasm" | tr -d '\n'
     echo '</script><script type=module>'
-    cat "$SHARED/common.js" "$SHARED/words.js" "$OWN"/{scenarios,cluster,map,logs,main}.js
+    cat "$SHARED/common.js" "$SHARED/words.js" "$OWN"/{scenarios,cluster,map,logs}.js
+    # Handouts have these from project 2B on.
+    if [[ -e $OWN/scenarios_cluster.js ]]; then cat "$OWN/scenarios_cluster.js"; fi
+    cat "$OWN/main.js"
     echo '</script>'
   } >"$folder/index.html"
 }
@@ -35,6 +38,7 @@ build() {
 serve() {
   local port=${PORT:-8000}
   say "the playground is a single file that you can open in a browser: $folder/index.html"
+  say "if the page freezes, your code has an endless loop; the project's tests will name it"
   if ! command -v python3 >/dev/null; then return; fi
   say "serving it at http://127.0.0.1:$port/; press Ctrl-C to stop"
   python3 -m http.server --bind 127.0.0.1 --directory "$folder" "$port" 2>/dev/null || die "cannot listen on port $port, which may be in use; choose another port: make playground PORT=8001"

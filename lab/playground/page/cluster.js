@@ -51,7 +51,7 @@ function ask(list) {
 const NOTHING = { now: 0, last_event: 0, stores: [], cuts: [], regions: [], messages: [], operations: [] };
 
 const run = {
-  /** Seed and stores. */
+  /** Scene, seed and stores. */
   cluster: 'cluster 1 3',
   /** All that was done, and how much of it is shown. */
   list: [],
@@ -61,6 +61,8 @@ const run = {
   /** What has happened, by id. */
   events: new Map(),
 };
+
+const sceneName = () => run.cluster.split(' ')[0];
 
 /** Begins with another cluster, or another list. */
 function restart(cluster, list) {

@@ -5,6 +5,9 @@ let region = 0;
 /** The timer while time runs. */
 let playing = 0;
 
+/** As in scene.rs. */
+const MOST_STORES = 5;
+
 /** The key before which a region was cut. What comes in hexadecimal digits is the last bound before it: "l", and then the largest bytes, for "m". */
 const bound = digits => {
   const [, before] = digits.match(/^((?:..)*?)(?:ff)+0{16}f7$/) ?? [];
@@ -26,18 +29,21 @@ function drawVerdict() {
   verdict.className = broken ? 'wrong' : '';
   $('why').hidden = !broken;
   $('why').textContent = broken?.details ?? '';
-  verdict.textContent = broken ? `Violated: ${broken.rule}${broken.means ? ` (${broken.means})` : ''}. Step back to find the cause.` : 'all invariants hold';
+  const [, project, exercise] = broken?.details.match(/not yet implemented: (\w+): (\S+)/) ?? [];
+  if (exercise) verdict.textContent = `Stopped at ${exercise} of project ${project}. Write that exercise, and run make playground again.`;
+  else verdict.textContent = broken ? `Violated: ${broken.rule}${broken.means ? ` (${broken.means})` : ''}. Step back to find the cause.` : 'all invariants hold';
+  $('stores').dataset.empty = verdict.textContent;
 }
 
 const OUTCOMES = { ok: '✓ done', unknown: '? result undetermined: it may or may not have taken effect', failed: '✗ failed' };
 const EVENTS = 60;
 
 function drawPast() {
-  const told = [...run.events.values()].filter(one => !one.region || one.region === region);
+  const told = [...run.events.values()].filter(one => !one.region || (one.region === region && sceneName() !== 'balancing'));
   const newest = told.filter(one => one.kind !== 'deliver' && !isQuiet(one) && !BEATS.has(message(one)?.type)).slice(-EVENTS).reverse();
   $('events').replaceChildren(...newest.map(one => el('li', { className: isFault(one) && one.kind !== 'fault' ? 'wrong' : '' },
-    el('small', {}, `${(one.vtime / 1000).toFixed(0)} ms`), one.store ? `Store ${one.store} ` : '', words(one))));
-  $('operations').replaceChildren(...run.picture.operations.slice(-4).map(({ what, outcome }) =>
+    el('small', {}, `${(one.vtime / 1000).toFixed(0)} ms`), one.store ? `${capitalName(one.store)} ` : '', words(one))));
+  $(isBareGroup ? 'proposals' : 'operations').replaceChildren(...run.picture.operations.slice(-4).map(({ what, outcome }) =>
     el('li', {}, `${what}: ${outcome === null ? '… pending' : OUTCOMES[outcome] ?? outcome}`)));
 }
 
@@ -45,12 +51,13 @@ function show() {
   drawRegions();
   drawVerdict();
   drawMap();
-  drawLogs();
+  if (sceneName() === 'balancing') drawPlacement(); else drawLogs();
   drawPast();
   const { list, at, broken, picture } = run;
   [$('moment').max, $('moment').value] = [list.length, at];
   $('back').disabled = $('first').disabled = at === 0;
-  for (const id of ['step', 'news', 'play', 'put', 'get', 'split', 'merge']) $(id).disabled = !!broken;
+  for (const id of ['step', 'news', 'play', 'put', 'get', 'split', 'merge', 'propose']) $(id).disabled = !!broken;
+  $('grow').disabled = !!broken || picture.stores.length >= MOST_STORES;
   $('clock').value = `${(picture.now / 1000).toFixed(1)} ms`;
   $('play').textContent = playing ? '❚❚ Pause' : '▶ Play';
 }
@@ -89,18 +96,25 @@ function play() {
   show();
 }
 
-/** Opens a scenario, or a moment: `1.3;wait 2000;cut 1 2`. */
+/** Opens a scenario, or a moment: `1.3;wait 2000;cut 1 2`. A scene other than a cluster follows the numbers: `1.3.elections`. */
 function open(address) {
   stop();
   const [start, ...list] = decodeURIComponent(address).split(';');
-  const isMoment = /^\d+\.\d$/.test(start), name = start in SCENARIOS ? start : 'an-election', scenario = SCENARIOS[name];
+  const isMoment = /^\d+\.\d(\.\w+)?$/.test(start), name = Object.hasOwn(SCENARIOS, start) ? start : 'elect', scenario = SCENARIOS[name];
+  const [seed, stores, scene = 'cluster'] = isMoment ? start.split('.') : [1, scenario.stores, scenario.scene];
   region = 0;
   try {
-    restart(`cluster ${isMoment ? start.replace('.', ' ') : `1 ${scenario.stores}`}`, isMoment ? list : [...scenario.list]);
+    restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
   } catch (error) {
     console.warn(error);
-    return open('an-election');
+    return open('elect');
   }
+  isBareGroup = scene === 'elections' || scene === 'replication';
+  for (const part of document.querySelectorAll('[data-scenes]')) part.hidden = !part.dataset.scenes.includes(scene);
+  // A move takes seconds, and a message milliseconds.
+  $('speed').value = scene === 'balancing' ? 25 : 4;
+  dots.clear();
+  $('dots').replaceChildren();
   $('scenario').value = isMoment ? '' : name;
   const leader = run.picture.stores.find(store => store.peers[0]?.role === 'leader')?.id ?? '';
   const story = isMoment ? ['This state was restored from a shared link.', 'Step back to see what led to it, or continue from here.'] : scenario.story;
@@ -115,8 +129,8 @@ function address() {
     const [, more] = line.match(/^wait (\d+)$/) ?? [], [, before] = list.at(-1)?.match(/^wait (\d+)$/) ?? [];
     if (more && before && Number(more) + Number(before) <= 10_000) list[list.length - 1] = `wait ${Number(more) + Number(before)}`; else list.push(line);
   }
-  const [, seed, stores] = run.cluster.split(' ');
-  return `${location.href.split('#')[0]}#${encodeURIComponent([`${seed}.${stores}`, ...list].join(';'))}`;
+  const [scene, seed, stores] = run.cluster.split(' ');
+  return `${location.href.split('#')[0]}#${encodeURIComponent([`${seed}.${stores}${scene === 'cluster' ? '' : `.${scene}`}`, ...list].join(';'))}`;
 }
 
 const hands = {
@@ -125,7 +139,7 @@ const hands = {
   Home: () => moveTo(0),
   ' ': play,
   n: () => { stop(); does('news'); },
-  w: () => $('put').click(),
+  w: () => document.querySelector('aside form:not([hidden]) button')?.click(),
   '?': () => $('keys').showModal(),
   d: () => {
     const themes = ['', 'dark', 'light'], root = document.documentElement;
@@ -153,6 +167,11 @@ $('client').onsubmit = sent => {
   sent.preventDefault();
   does(`put ${$('key').value} ${$('value').value}`);
 };
+$('proposal').onsubmit = sent => {
+  sent.preventDefault();
+  does(`propose leader ${$('text').value}`);
+};
+$('grow').onclick = () => does('grow');
 $('get').onclick = () => $('key').reportValidity() && does(`get ${$('key').value}`);
 $('split').onclick = () => $('key').reportValidity() && does(`split ${$('key').value}`);
 $('merge').onclick = () => $('key').reportValidity() && does(`merge ${$('key').value}`);

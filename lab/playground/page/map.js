@@ -23,13 +23,14 @@ const places = () => new Map(run.picture.stores.map((store, at, all) => [store.i
 const peerOf = store => store.peers.find(peer => peer.region === region);
 const ROLES = { leader: '★ leader', candidate: '? candidate', follower: 'follower', down: 'down' };
 const FAST = 1000;
+const capitalName = id => nodeName(id).replace(/^./, letter => letter.toUpperCase());
 
 /** What a store says of itself. */
 function card(store, at) {
   const peer = peerOf(store), role = store.runs ? peer?.role : 'down';
   const disk = store.disk_micros > FAST ? `disk: ${store.disk_micros / 1000} ms` : '';
   const lease = peer?.lease_ms != null ? `lease: ${peer.lease_ms} ms left` : '';
-  const vote = peer?.vote ? `voted for ${peer.vote === store.id ? 'itself' : `store ${peer.vote}`}` : peer ? 'has not voted' : '';
+  const vote = peer?.vote ? `voted for ${peer.vote === store.id ? 'itself' : nodeName(peer.vote)}` : peer ? 'has not voted' : '';
   // What stands in the same place has the same id: whoever uses the keyboard stays there.
   const button = (name, text, line, title = '') => el('button', { id: `${name}-${store.id}`, type: 'button', title, disabled: !!run.broken, onclick: () => does(line) }, text);
   const isAlone = run.picture.stores.every(other => other.id === store.id || isCut(store.id, other.id));
@@ -39,16 +40,16 @@ function card(store, at) {
   } },
     el('option', { value: '', selected: true }, '⋯'),
     ...(peer ? [el('option', { value: 'lead' }, 'transfer leadership here'), el('option', { value: 'remove' }, 'remove its replica')] : [el('option', { value: 'add' }, 'add a replica here')]));
+  const diskSpeed = disk ? button('disk', 'Fast disk', `disk ${store.id} 0`) : button('disk', 'Slow disk', `disk ${store.id} 300`, 'Each write takes 300 ms');
   const article = el('article', { className: role ?? 'empty' },
-    el('h2', {}, `Store ${store.id}`, el('b', {}, role ? ROLES[role] : 'no replica')),
+    el('h2', {}, capitalName(store.id), el('b', {}, role ? ROLES[role] : 'no replica')),
     el('p', {}, peer ? `term ${peer.term}, ${vote}${peer.votes ? '' : ', non-voter'}` : ''),
     el('p', {}, peer && store.runs ? `commit index ${peer.commit}, applied ${peer.applied}` : ''),
-    el('p', {}, [lease, disk].filter(Boolean).join(', ')),
+    el('p', {}, [sceneName() === 'balancing' ? `${many(store.peers.length, 'replica')} in all` : lease, disk].filter(Boolean).join(', ')),
     el('nav', {},
       store.runs ? button('power', 'Crash', `crash ${store.id}`, 'Simulate a power failure: memory and unsynced writes are lost') : button('power', 'Restart', `start ${store.id}`),
       isAlone ? button('links', 'Rejoin', `rejoin ${store.id}`, 'Restore all its links') : button('links', 'Isolate', `isolate ${store.id}`, 'Cut all its links'),
-      disk ? button('disk', 'Fast disk', `disk ${store.id} 0`) : button('disk', 'Slow disk', `disk ${store.id} 300`, 'Each write takes 300 ms'),
-      more));
+      ...isBareGroup ? [] : [diskSpeed, more]));
   article.style.cssText = `left: ${at.x}px; top: ${at.y}px`;
   return article;
 }
@@ -60,7 +61,7 @@ function link(one, other, from, to) {
   const cut = isCut(one, other), middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
   const course = (by = middle) => `M${from.x} ${from.y}Q${2 * by.x - middle.x} ${2 * by.y - middle.y} ${to.x} ${to.y}`;
   const wire = draw('path', { class: 'wire', d: course() }), grip = draw('path', { class: 'grip', d: course() });
-  const label = `${cut ? 'Restore' : 'Cut'} the link between stores ${one} and ${other}`;
+  const label = `${cut ? 'Restore' : 'Cut'} the link between ${isBareGroup ? 'nodes' : 'stores'} ${one} and ${other}`;
   const group = draw('g', { class: `link ${cut ? 'cut' : ''}`, tabindex: 0, role: 'button', 'aria-label': label, id: `link-${one}-${other}` },
     draw('title', {}, label), wire, grip, ...cut ? [draw('text', { x: middle.x, y: middle.y + 5 }, '✂ cut')] : []);
   const toggle = () => does(`${cut ? 'mend' : 'cut'} ${one} ${other}`);
@@ -91,7 +92,7 @@ function label(one) {
 }
 
 /** What a message says, with its entries. */
-const tell = one => `store ${one.from} → ${one.to}: ${one.type === 'MsgSnapshot' ? 'snapshot of the region’s data' : content(one)}${one.says?.length ? ` (${one.says.join('; ')})` : ''}`;
+const tell = one => `${nodeName(one.from)} → ${one.to}: ${one.type === 'MsgSnapshot' ? 'snapshot of the region’s data' : content(one)}${one.says?.length ? ` (${one.says.join('; ')})` : ''}`;
 
 const dots = new Map();
 
@@ -129,5 +130,5 @@ function drawMap() {
   $('links').replaceChildren(...links);
   $('stores').replaceChildren(...stores.map(store => card(store, at.get(store.id))));
   if (focused) $(focused)?.focus();
-  drawMessages(at, messages.filter(one => one.region === region));
+  drawMessages(at, messages.filter(one => one.region === region && one.from !== one.to && at.has(one.from) && at.has(one.to)));
 }

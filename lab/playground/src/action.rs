@@ -4,8 +4,7 @@ use scheduler::state::OperatorKind;
 use test_raftstore::cluster::driver::{Driver, Step};
 use test_raftstore::sim::{InjectedBug, Simulation};
 
-/// The longest time that one action lets pass, in milliseconds.
-const LONGEST_WAIT: u64 = 10_000;
+use crate::scene::{LONGEST_WAIT, NotUnderstood};
 
 /// A store, by its id or by what it is at that moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,11 +58,6 @@ pub enum Want {
     /// Without one.
     NoMember,
 }
-
-/// A line that says nothing to the playground.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid playground command {0:?}")]
-pub struct NotUnderstood(pub String);
 
 impl Action {
     /// Reads a line.
@@ -155,29 +149,6 @@ impl Action {
             _ => {}
         }
         Ok(())
-    }
-}
-
-/// Any line. [`Action`] is a released enum, and so cannot get further variants.
-pub(crate) enum Command {
-    Action(Action),
-    /// `merge a`: the region of this key merges into its neighbour.
-    Merge(String),
-}
-
-impl Command {
-    pub(crate) fn parse(line: &str) -> Result<Self, NotUnderstood> {
-        match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["merge", key] => Ok(Self::Merge(key.to_owned())),
-            _ => Action::parse(line).map(Self::Action),
-        }
-    }
-
-    pub(crate) fn take_place(&self, simulation: &mut Simulation) -> Step {
-        match self {
-            Self::Action(action) => action.take_place(simulation),
-            Self::Merge(key) => simulation.merge(key),
-        }
     }
 }
 

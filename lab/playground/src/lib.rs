@@ -1,4 +1,4 @@
-//! The playground: the cluster simulator in a browser. A user cuts links, crashes stores, and steps forwards and
+//! The playground: the simulators in a browser. A user cuts links, crashes stores, and steps forwards and
 //! backwards through the result.
 //!
 //! The web page (`page/`) keeps the list of all actions so far. It sends the whole list with each request, and receives
@@ -7,14 +7,23 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `action.rs` | the user's actions and their text form |
+//! | `scene.rs` | what the page needs of a simulator |
+//! | `group.rs` | one Raft group, for projects 2AA and 2AB |
+//! | `cluster.rs`, `action.rs` | a cluster and its commands, from project 2B on |
 //! | `session.rs` | runs the new actions of a list, or replays all of it |
 //! | `exports.rs` | the WebAssembly interface that the page calls: bytes in, bytes out |
 
+#[cfg(feature = "cluster")]
 mod action;
+#[cfg(feature = "cluster")]
+mod cluster;
 #[cfg(target_family = "wasm")]
 mod exports;
+mod group;
+mod scene;
 mod session;
 
-pub use action::{Action, NotUnderstood, Who};
+#[cfg(feature = "cluster")]
+pub use action::{Action, Who};
+pub use scene::NotUnderstood;
 pub use session::Session;

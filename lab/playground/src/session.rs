@@ -1,14 +1,10 @@
 //! One cluster and the list of what was done to it.
 
 use serde_json::{Value, json};
-use test_raftstore::page::meaning;
-use test_raftstore::sim::Simulation;
-use test_raftstore::verdict::Failure;
+use sim_kit::page::meaning;
 
-use crate::action::{Command, NotUnderstood};
-
-/// The most stores that fit on the page.
-const MOST_STORES: u64 = 5;
+use crate::group::Group;
+use crate::scene::{MOST_STORES, NotUnderstood, Scene, Violated};
 
 /// See the module.
 #[derive(Default)]
@@ -21,13 +17,15 @@ struct Run {
     cluster: String,
     /// The others.
     done: Vec<String>,
-    simulation: Simulation,
+    scene: Box<dyn Scene>,
     /// The rule that broke. Nothing is done after that.
-    broken: Option<Box<Failure>>,
+    broken: Option<Violated>,
 }
 
 impl Session {
     /// What the cluster looks like after a list: first a line `cluster SEED STORES`, then one for each action. The answer is JSON.
+    ///
+    /// In place of `cluster`, `elections` and `replication` start a bare Raft group, and `balancing` adds the scheduler.
     pub fn show(&mut self, list: &str) -> String {
         self.try_to_show(list).unwrap_or_else(|error| json!({ "error": error.to_string() }).to_string())
     }
@@ -36,7 +34,6 @@ impl Session {
         let mut lines = list.lines();
         let cluster = lines.next().unwrap_or_default();
         let lines: Vec<&str> = lines.collect();
-        let actions = lines.iter().map(|line| Command::parse(line)).collect::<Result<Vec<_>, _>>()?;
         // What goes on from where the last list has ended is not done again.
         let goes_on = |run: &Run| {
             run.cluster == cluster && lines.len() >= run.done.len() && run.done.iter().eq(&lines[..run.done.len()])
@@ -45,12 +42,12 @@ impl Session {
             Some(run) => run,
             None => Run::begin(cluster)?,
         };
-        let told = run.simulation.trace().len() * u64::from(!run.done.is_empty());
-        for (line, action) in lines.iter().zip(&actions).skip(run.done.len()) {
+        let told = run.scene.event_count() * u64::from(!run.done.is_empty());
+        for line in lines.iter().skip(run.done.len()) {
             if run.broken.is_some() {
                 break;
             }
-            run.broken = action.take_place(&mut run.simulation).err();
+            run.broken = run.scene.run(line)?;
             run.done.push((*line).to_owned());
         }
         let answer = run.describe(told);
@@ -61,18 +58,19 @@ impl Session {
 
 impl Run {
     fn begin(cluster: &str) -> Result<Self, NotUnderstood> {
-        let words: Vec<&str> = cluster.split_whitespace().collect();
-        let numbers = match words[..] {
-            ["cluster", seed, stores] => seed.parse().ok().zip(stores.parse().ok()),
-            _ => None,
+        let invalid = || NotUnderstood(cluster.to_owned());
+        let [kind, seed, stores] = Vec::from_iter(cluster.split_whitespace())[..] else { return Err(invalid()) };
+        let stores = stores.parse().ok().filter(|stores| (1..=MOST_STORES).contains(stores));
+        let (seed, stores) = seed.parse().ok().zip(stores).ok_or_else(invalid)?;
+        let mut scene: Box<dyn Scene> = match kind {
+            "elections" | "replication" => Box::new(Group::new(seed, stores, kind == "replication")),
+            #[cfg(feature = "cluster")]
+            "cluster" | "balancing" => Box::new(crate::cluster::start(seed, stores, kind == "balancing")),
+            _ => return Err(invalid()),
         };
-        let (seed, stores) = numbers
-            .filter(|(_, stores)| (1..=MOST_STORES).contains(stores))
-            .ok_or_else(|| NotUnderstood(cluster.to_owned()))?;
-        let mut simulation = Simulation::by_hand(seed, stores);
         // The stores start.
-        let broken = simulation.wait(0).err();
-        Ok(Self { cluster: cluster.to_owned(), done: Vec::new(), simulation, broken })
+        let broken = scene.run("wait 0")?;
+        Ok(Self { cluster: cluster.to_owned(), done: Vec::new(), scene, broken })
     }
 
     fn describe(&self, told: u64) -> String {
@@ -80,7 +78,7 @@ impl Run {
             Value::Null,
             |failure| json!({ "rule": failure.id, "means": meaning(failure.id), "details": failure.details }),
         );
-        let (picture, events) = (self.simulation.picture(), self.simulation.events_shown_after(told));
+        let (picture, events) = (self.scene.picture(), self.scene.events_after(told));
         format!(r#"{{"done":{},"broken":{broken},"picture":{picture},"events":{events}}}"#, self.done.len())
     }
 }
@@ -98,6 +96,59 @@ mod tests {
         let stores = answer["picture"]["stores"].as_array()?;
         let leads = |store: &&Value| store["peers"][0]["role"] == "leader";
         stores.iter().filter(leads).max_by_key(|store| store["peers"][0]["term"].as_u64())?["id"].as_u64()
+    }
+
+    fn run(list: &str) -> Value {
+        let answer: Value = serde_json::from_str(&Session::default().show(&list.replace("; ", "\n"))).unwrap();
+        assert!(answer["broken"].is_null() && answer["error"].is_null(), "{} {}", answer["broken"], answer["error"]);
+        answer
+    }
+
+    #[test]
+    fn a_group_replaces_its_crashed_leader_without_replicating() {
+        let first = leader(&run("elections 1 3; wait 1000")).unwrap();
+        let later = run(&format!("elections 1 3; wait 1000; crash leader; wait 2000; start {first}; wait 1000"));
+        assert_ne!(leader(&later).unwrap(), first);
+        assert!(!later["events"].to_string().contains("MsgAppend"));
+    }
+
+    #[test]
+    fn a_diverged_log_is_repaired() {
+        let list = "replication 1 3; wait 1000; isolate leader; propose leader old; wait 2000; propose leader new";
+        let logs = |answer: &Value| [0, 1, 2].map(|at| answer["picture"]["stores"][at]["peers"][0]["log"].to_string());
+        assert_eq!(logs(&run(list)).iter().filter(|log| log.contains("old")).count(), 1);
+        let healed = run(&format!("{list}; rejoin 1; rejoin 2; wait 500"));
+        assert!(logs(&healed).iter().all(|log| log.contains("new") && !log.contains("old")));
+        let outcomes = [0, 1].map(|at| &healed["picture"]["operations"][at]["outcome"]);
+        assert_eq!(outcomes, ["✗ will never be committed", "✓ committed at index 4"]);
+    }
+
+    #[test]
+    fn no_sequence_of_commands_violates_an_invariant_of_a_correct_group() {
+        for (seed, kind) in (0..40).zip(["elections", "replication"].iter().cycle()) {
+            let (mut rng, nodes) = (test_raft::group::Rng::new(seed), 1 + seed % 5);
+            let commands = (0..60).map(|_| {
+                let command =
+                    rng.pick(&["crash N", "start N", "restart N", "isolate N", "rejoin N", "propose leader a", "news"]);
+                format!(
+                    "; {}; wait {}",
+                    command.replace('N', &(1 + rng.below(nodes)).to_string()),
+                    rng.pick(&[0, 13, 300])
+                )
+            });
+            run(&format!("{kind} {seed} {nodes}{}", String::from_iter(commands)));
+        }
+    }
+
+    #[test]
+    fn the_scheduler_moves_replicas_to_an_added_store() {
+        let splits = String::from_iter(["g", "m", "t"].map(|key| format!("; split {key}; wait 1000")));
+        let answer = run(&format!("balancing 1 3; wait 2000{splits}; grow; wait 8000"));
+        assert!(
+            answer["picture"]["stores"][3]["peers"].as_array().unwrap().len() >= 2,
+            "{}",
+            answer["picture"]["regions"]
+        );
     }
 
     #[test]

@@ -17,6 +17,25 @@ const until = (id, holds, clicks = 60) => {
 };
 
 try {
+  check('the page opens with a group that elects a leader', until('step', () => leaders()[0]?.startsWith('Node')));
+  const [crashed] = leaders();
+  press(crashed.at(-1));
+  check('another node replaces a crashed leader', until('news', () => leaders().some(leader => leader !== crashed)));
+
+  open('repair');
+  const lastEntries = () => new Set(run.picture.stores.map(store => String(store.peers[0].log.at(-1))));
+  check('the logs differ', lastEntries().size === 2);
+  [...document.querySelectorAll('#stores button')].find(button => button.textContent === 'Rejoin').click();
+  check('and are repaired', until('step', () => lastEntries().size === 1));
+  check('after a rejection', $('events').textContent.includes('rejected'));
+  $('text').value = '<b>x';
+  $('propose').click();
+  check('a proposal is committed', until('step', () => $('proposals').textContent.includes('<b>x: ✓ committed')));
+
+  open('a-new-store');
+  $('grow').click();
+  check('the scheduler gives a new store a voter', until('news', () => run.picture.stores[3].peers.some(peer => peer.votes)));
+
   open('an-election');
   check('nobody leads at first', leaders().length === 0);
   check('steps lead to a leader', until('step', () => leaders().length === 1));
@@ -62,6 +81,11 @@ try {
   check('a panic is told', $('verdict').textContent.includes('PANIC'));
   $('back').click();
   check('and what was before it can be seen', $('verdict').textContent === 'all invariants hold' && leaders().length > 0);
+
+  open('elect');
+  simulator = { ...simulator, answer_length: () => 0, show() { throw new Error('not yet implemented: 2AA: election::tick_election'); } };
+  $('step').click();
+  check('an unwritten exercise is named', $('verdict').textContent.includes('election::tick_election of project 2AA'));
 
   for (const name of Object.keys(SCENARIOS)) {
     open(name);

@@ -134,6 +134,7 @@ impl From<Options> for Settings {
     fn from(options: Options) -> Self {
         Self {
             hunt: None,
+            shows_balancing: false,
             ext: ExtSettings {
                 merges: options.has_merges(),
                 auto_schedule: options.self_running,

@@ -58,6 +58,8 @@ pub struct Settings {
     pub scripted: bool,
     /// What a bug hunt checks, if this is one. It has the stores of a scripted run, but draws faults and requests.
     pub(crate) hunt: Option<super::hunt::Checks>,
+    /// Whether the playground runs the scheduler of project 3C.
+    pub(crate) shows_balancing: bool,
     /// The command that runs it again, if it is none of the usual ones.
     pub replay: Option<String>,
     /// The extensions that are switched on.
@@ -87,6 +89,7 @@ impl Settings {
             config: None,
             scripted: false,
             hunt: None,
+            shows_balancing: false,
             replay: None,
             #[cfg(not(core_only))]
             ext: Default::default(),

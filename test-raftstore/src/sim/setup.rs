@@ -143,7 +143,7 @@ impl Simulation {
         simulation
     }
 
-    fn create_stores(&mut self, store_ids: &[u64], regions: &[Region], setup: &mut SeededRng) {
+    pub(super) fn create_stores(&mut self, store_ids: &[u64], regions: &[Region], setup: &mut SeededRng) {
         for region in regions {
             self.view.stores.extend(region.peers.iter().map(|peer| ((region.id, peer.id), peer.store_id)));
         }
@@ -159,7 +159,7 @@ impl Simulation {
             store.clock = self.make_clock(*id);
             store.lends_pollers = self.variations.lending;
             self.stores.insert(*id, store);
-            self.push(VirtualTime::ZERO, Event::Restart { store: *id, incarnation: 0 });
+            self.push(self.clock.now(), Event::Restart { store: *id, incarnation: 0 });
         }
     }
 

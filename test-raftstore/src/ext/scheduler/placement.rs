@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proto::metapb::StoreLabel;
 use proto::operatorpb::Schedule;
-use proto::pdpb::{OperatorStatus, RegionHeartbeatResponse};
-use scheduler::state::{DEFAULT_SCHEDULE, Decision, OperatorKind};
+use proto::pdpb::OperatorStatus;
+use scheduler::state::{DEFAULT_SCHEDULE, OperatorKind};
 
 use crate::ext::auto_schedule::Placement;
 use crate::sim::SimScheduler;
@@ -23,20 +23,6 @@ impl SimScheduler {
         }
         let schedule = Schedule { max_store_down_seconds: 10, ..DEFAULT_SCHEDULE };
         state.cluster.put_schedule(schedule).expect("invariant: memory does not fail");
-    }
-
-    /// Schedules after a store's heartbeat. Returns the decisions, and each operator step with its leader's store.
-    pub fn look_around(&self, store_id: u64, now_ms: u64) -> (Vec<Decision>, Vec<(u64, RegionHeartbeatResponse)>) {
-        let mut state = lock(&self.state);
-        if state.is_down {
-            return Default::default();
-        }
-        let changed = state.cluster.dispatch_changed(store_id, now_ms).into_iter().map(|order| (store_id, order));
-        let mut orders: Vec<_> = changed.collect();
-        // A scheduler that cannot allocate ids yet decides nothing.
-        let decisions = state.cluster.schedule_round(now_ms).unwrap_or_default();
-        orders.extend(decisions.iter().filter_map(|decision| state.cluster.dispatch_now(decision.region_id, now_ms)));
-        (decisions, orders)
     }
 
     /// The running operators, by region.

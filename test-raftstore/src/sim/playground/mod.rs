@@ -2,6 +2,7 @@
 //!
 //! There are no random faults. Messages are slow enough to be seen in flight, and clocks do not drift.
 
+mod balancing;
 mod picture;
 
 use std::sync::Arc;
@@ -34,12 +35,12 @@ const FIRST_CLIENT: u64 = 1;
 /// The longest time in which a person waits for news, in microseconds.
 const PATIENCE: u64 = 3_000_000;
 /// What a person sees happen. The rest are rounds of the stores' threads.
-const SHOWN: [&str; 13] = [
+const SHOWN: [&str; 14] = [
     "send", "deliver", "drop", "snapshot", "role", "invoke", "complete", "retry", "crash", "start", "fault", "fatal",
-    "ordered",
+    "ordered", "decision",
 ];
 /// What changes more than the place of a message.
-const NEWS: [&str; 6] = ["role", "complete", "crash", "start", "fatal", "ordered"];
+const NEWS: [&str; 7] = ["role", "complete", "crash", "start", "fatal", "ordered", "decision"];
 
 impl Simulation {
     /// So many stores, the first three of which have the data.
@@ -145,9 +146,9 @@ impl Simulation {
         SHOWN.contains(&event.kind) && !is_sign_of_life && self.is_shown_region(event.region)
     }
 
-    /// Behind the data of users is a region that stays empty.
+    /// Behind the data of users is a region that stays empty. The scheduler balances that too.
     pub(crate) fn is_shown_region(&self, region: u64) -> bool {
-        self.scheduler.find(&end_of_data()).is_none_or(|(last, _)| last.id != region)
+        self.settings.shows_balancing || self.scheduler.find(&end_of_data()).is_none_or(|(last, _)| last.id != region)
     }
 
     /// The store that leads the region of a key in the highest term.

@@ -54,6 +54,9 @@ impl Simulation {
         }
         if is_report {
             self.send_features(store);
+            if self.settings.shows_balancing {
+                self.balance(store, now_ms);
+            }
             hooks::on_store_heartbeat(self, store, now_ms)?;
         }
         // A response is now in a mailbox of the store, unless the store has restarted.

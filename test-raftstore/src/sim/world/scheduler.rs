@@ -7,7 +7,9 @@ use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::{OperatorStatus, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreStats};
 use raftstore::store::bootstrap::{initial_id_count, initial_regions};
 use raftstore::{KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIdsCallback};
-use scheduler::state::{Admission, Cluster, Error, MANUAL, OperatorKind, Options, RegionInfo, RegionTree, StoreInfo};
+use scheduler::state::{
+    Admission, Cluster, Decision, Error, MANUAL, OperatorKind, Options, RegionInfo, RegionTree, StoreInfo,
+};
 use storage::MemEngine;
 
 use super::lock;
@@ -212,6 +214,20 @@ impl SimScheduler {
             }
         }
         None
+    }
+
+    /// Schedules after a store's heartbeat. Returns the decisions, and each operator step with its leader's store.
+    pub fn look_around(&self, store_id: u64, now_ms: u64) -> (Vec<Decision>, Vec<(u64, RegionHeartbeatResponse)>) {
+        let mut state = lock(&self.state);
+        if state.is_down {
+            return Default::default();
+        }
+        let changed = state.cluster.dispatch_changed(store_id, now_ms).into_iter().map(|order| (store_id, order));
+        let mut orders: Vec<_> = changed.collect();
+        // A scheduler that cannot allocate ids yet decides nothing.
+        let decisions = state.cluster.schedule_round(now_ms).unwrap_or_default();
+        orders.extend(decisions.iter().filter_map(|decision| state.cluster.dispatch_now(decision.region_id, now_ms)));
+        (decisions, orders)
     }
 
     /// Adds an operator. Returns whether the scheduler accepted it.
