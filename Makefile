@@ -22,14 +22,12 @@ FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: sch
 absolute = $(if $(filter /%,$(firstword $(1))),,$(CURDIR)/)$(1)
 target := $(call absolute,$(or $(CARGO_TARGET_DIR),target))
 # The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
-xtask := cargo run -q -p xtask --
+xtask := bash scripts/tools.sh
 grader := cargo run -q -p xtask --features lab-tools/archives --
 simulator := cargo run --profile optimized -p test-raftstore --bin sim --
 model_checker := cargo run --profile optimized -p test-raft --bin check-raft --
 process_tests := cargo test --profile optimized --workspace --test processes -- \
   --include-ignored --nocapture --test-threads 1
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/debug/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(strip $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name))))
@@ -119,49 +117,41 @@ book-build: setup-book ## build the manual into target/book without opening it
 
 .PHONY: progress
 progress: setup-rust ## show your points in every project, and the next step (PROJECT=2a)
-	@$(first_tools)
 	@$(xtask) progress $(PROJECT)
 
 .PHONY: watch
 watch: setup-rust ## rerun the current step's tests at each save, and move on when they pass (PROJECT=2a)
-	@$(first_tools)
 	@$(xtask) watch $(PROJECT)
 
 .PHONY: submission
 submission: setup-rust ## pack all that is graded, and print the score to expect (PROJECTS=2a)
-	@$(first_tools)
 	@$(xtask) submission $(PROJECTS)
 
 test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
 	$(call takes,EXERCISE $(if $(EXERCISE),,TEST )SEED SEEDS DRIVER ENGINE)
 	@bash scripts/setup.sh $(if $(filter rocksdb,$(ENGINE)),rocksdb)
-	@$(first_tools)
 	@$(one_seed) $(xtask) make $@
 
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
 	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
 	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
-	@$(first_tools)
 	@$(one_seed) $(xtask) test-project design-$* \
 	  $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 
 # PROGRAM is the shell command of a solution in another language, so make must not expand it.
 unexport PROGRAM
 ifeq ($(origin PROGRAM),command line)
-first_tools :=
 test-design-% replay-test shrink: xtask = PROGRAM='$(subst ','\'',$(value PROGRAM))' bash scripts/tester.sh
 else ifdef PROGRAM
 $(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
 .PHONY: hint
-hint: setup-rust ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=election::tick_election STEP=2)
-	@$(first_tools)
+hint: setup-rust ## show hints in steps for the current exercise or bug hunt, or for another exercise (EXERCISE=election::tick_election STEP=2)
 	@$(xtask) make hint
 
 .PHONY: hunt
 hunt: setup-rust ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
-	@$(first_tools)
 	@$(xtask) make hunt
 
 .PHONY: test-hunt
@@ -177,24 +167,29 @@ replay-test: setup-rust ## rerun one graded test with a given seed, and show all
 check-contract: setup-rust ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
 	@cargo run -q --profile optimized -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
 
+.PHONY: store-shell
+store-shell: setup-rust ## put, get and scan in a shell on your store of project 1
+	@cargo run -p storage --example store-shell
+
+.PHONY: txn-shell
+txn-shell: setup-rust ## step transactions through each other on your project 4B, and see their records
+	@cargo run -p storage --example txn-shell
+
 .PHONY: playground
-playground: setup-rust ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
+playground: setup-rust ## run a simulated Raft group or cluster in the browser: cut links, crash nodes, step forwards and backwards (PORT=8000)
 	@bash scripts/playground.sh serve
 
 .PHONY: upgrade
 upgrade: setup-git ## add this release to the directory with your work, and keep that work; the repository generates the next release (WORK=dir THROUGH=3a RELEASE=3)
 	$(call takes,WORK THROUGH RELEASE)
-	@$(first_tools)
 	@$(xtask) make upgrade
 
 .PHONY: blank
 blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0 DETAIL=full; LATER=1 includes the later projects)
-	@$(first_tools)
 	@$(xtask) make blank
 
 .PHONY: handout
 handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 DETAIL=full TRACK=design RELEASE=2 LANGUAGE=go)
-	@$(first_tools)
 	@$(xtask) make handout $(given_variables)
 
 # Other tools set SANDBOX in the environment, so only the command line counts.

@@ -32,6 +32,11 @@ is_graded_alike() {
 say "a renamed, a linked and a copied handout test their own code"
 make handout THROUGH=1 OUT="$scratch/my lab"
 expect fails ' 0 of 230 points' -C "$scratch/my lab" test-project1
+[[ ! -e "$scratch/my lab/target/debug/xtask" ]] || die "the handout has compiled the tools again"
+flock "$scratch/my lab/target/debug/.cargo-lock" timeout 60 make -C "$scratch/my lab" hint | grep snapshot_reader
+printf hlq | timeout 60 script -qec "make -C '$scratch/my lab' watch" "$scratch/output" >/dev/null
+grep -Pzq '(?s)Hint 1 of.*tests pass  raw::get' "$scratch/output" || die "make watch ignores its keys"
+XDG_CACHE_HOME=$scratch/empty expect passes "building the lab's tools" -C "$scratch/my lab" progress
 mv "$scratch/my lab" "$scratch/Ada's lab"
 ln -s "Ada's lab" "$scratch/link"
 cd "$scratch/link"
@@ -54,6 +59,8 @@ cp "$FILE" "$scratch/solved.rs"
 use='/lab:begin 1 standalone::write_now/a assert!(self.own == 0, "cannot process");'
 sed -e "$use" -e '/FIELDS Standalone /i own: u8,' -e '/FIELDS Standalone::/i own: 0,' "$scratch/solved.rs" >"$FILE"
 expect fails "> $FILE:$(grep -n self.own "$FILE" | cut -d: -f1):" test-project1
+[[ $(grep -oE 'grader discards|error.E0609|could not compile' "$scratch/output" | xargs) == 'grader discards error[E0609' ]] ||
+  die "the discarded field must be named first, and the error once:"$'\n'"$(<"$scratch/output")"
 expect fails 'Expected score: 0 of 230' submission
 is_graded_alike
 sed -e "$use" -e '/FIELDS Standalone /a own: u8,' -e '/FIELDS Standalone::/a own: 0,' "$scratch/solved.rs" >"$FILE"
@@ -67,9 +74,14 @@ printf '// caf\xe9\n#[cfg(test)]\nuse crate::mine::help;\n' | cat "$scratch/solv
 echo '#[cfg(test)] mod mine { pub fn help() {} }' >>storage/src/lib.rs
 expect passes '230 of 230 points' test-project1
 
+say "an ignored result gets its warning"
+sed '/lab:begin 1 standalone::write_now/a self.engine.sync();' "$scratch/solved.rs" >"$FILE"
+expect passes 'warning: unused .*Result' test-project1 TEST=raw_put_1
+
 say "loops are stopped and named"
 sed '/lab:begin 1 standalone::write_now/a loop {}' "$scratch/solved.rs" >"$FILE"
 expect fails 'without progress; check for an infinite loop' test-project1 TEST=raw_put_1
+grep "The loop at $FILE:$(grep -n '^loop' "$FILE" | cut -d: -f1) " "$scratch/output"
 sed -i 's/^loop {}/loop { vec![1_u8; 1 << 20].leak(); }/' "$FILE"
 expect fails 'MiB of memory; check for an infinite loop' test-project1 TEST=raw_put_1
 

@@ -9,10 +9,8 @@ export CARGO_PROFILE_DEV_DEBUG ?= $(CARGO_PROFILE_QUICK_DEBUG)
 endif
 
 # The subcommand `make` reads and checks the variables of a target; lab/tools/src/make.rs lists them.
-xtask := cargo run -q -p xtask --
+xtask := bash scripts/tools.sh
 simulator := cargo run --profile optimized -p test-raftstore --bin sim --
-first_tools = test -e "$(or $(CARGO_TARGET_DIR),target)/debug/xtask" || \
-  { echo "building the lab's tools, on the first run only" >&2 && cargo build -p xtask; }
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
@@ -31,17 +29,14 @@ help: ## list the targets
 
 .PHONY: progress
 progress: setup ## show your points in every project, and the next step (PROJECT=2a)
-	@$(first_tools)
 	@$(xtask) progress $(PROJECT)
 
 .PHONY: watch
 watch: setup ## rerun the current step's tests at each save, and move on when they pass (PROJECT=2a)
-	@$(first_tools)
 	@$(xtask) watch $(PROJECT)
 
 .PHONY: submission
 submission: setup ## pack all that is graded, and print the score to expect (PROJECTS=2a)
-	@$(first_tools)
 	@$(xtask) submission $(PROJECTS)
 
 test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
@@ -49,17 +44,14 @@ test-project%: ## run the graded tests of a project or group, as in test-project
 	$(if $(filter rocksdb,$(ENGINE)),$(info $(call to_continue,THROUGH=full)) \
 	  $(error ENGINE=rocksdb needs the full handout, which is the last release))
 	@bash scripts/setup.sh
-	@$(first_tools)
 	@$(one_seed) $(xtask) make $@
 
 .PHONY: hint
-hint: setup ## show the contract of an exercise, and further hints in steps; in a bug hunt, omit EXERCISE (EXERCISE=raw::get STEP=2)
-	@$(first_tools)
+hint: setup ## show hints in steps for the current exercise or bug hunt, or for another exercise (EXERCISE=raw::get STEP=2)
 	@$(xtask) make hint
 
 .PHONY: hunt
 hunt: setup ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
-	@$(first_tools)
 	@$(xtask) make hunt
 
 .PHONY: test-hunt
@@ -75,8 +67,16 @@ replay-test: setup ## rerun one graded test with a given seed, and show all its 
 check-contract: setup ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
 	@cargo run -q --profile optimized -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
 
+.PHONY: store-shell
+store-shell: setup ## put, get and scan in a shell on your store of project 1
+	@cargo run -p storage --example store-shell
+
+.PHONY: txn-shell
+txn-shell: setup ## step transactions through each other on your project 4B, and see their records
+	@cargo run -p storage --example txn-shell
+
 .PHONY: playground
-playground: setup ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
+playground: setup ## run a simulated Raft group or cluster in the browser: cut links, crash nodes, step forwards and backwards (PORT=8000)
 	@bash scripts/playground.sh serve
 
 .PHONY: sim-raft
@@ -98,7 +98,6 @@ shrink: setup ## reduce a failing seed of `make sim` to the faults and operation
 
 .PHONY: upgrade
 upgrade: setup ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
-	@$(first_tools)
 	@$(xtask) make upgrade
 
 .PHONY: fmt

@@ -153,7 +153,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, no_hints, detail, out } => {
             let help = handout::Help::chosen(!no_hints, detail.as_deref())?;
-            handout::run_for_project(&project, and_later, &out, help).map(|()| print_next(&out))
+            handout::run_for_project(&project, and_later, &out, help)?;
+            handout::tools::share().map(|()| print_next(&out))
         }
         Command::Handout { track, through, release, language, no_hints, detail, out } => {
             let help = handout::Help::chosen(!no_hints, detail.as_deref())?;
@@ -164,7 +165,9 @@ pub fn run(command: Command) -> Result<()> {
                 (Track::Guided, None) if release.is_some() => {
                     refuse("RELEASE needs TRACK=design; the guided track takes THROUGH")
                 }
-                (Track::Guided, None) => handout::run(&out, through.as_deref(), help).map(drop),
+                (Track::Guided, None) => {
+                    handout::run(&out, through.as_deref(), help).and_then(|_| handout::tools::share())
+                }
                 (Track::Design, _) if help.full_detail => {
                     refuse("omit DETAIL: only the guided track's chapters have it")
                 }

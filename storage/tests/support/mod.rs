@@ -9,7 +9,8 @@ use storage::MemEngine;
 /// An engine and, where it has one, the folder that goes away with it.
 pub struct TestEngine<E> {
     engine: E,
-    _folder: Option<tempfile::TempDir>,
+    /// Without a type, so that a handout without RocksDB need not compile the package for it.
+    _folder: Option<Box<dyn Send + Sync>>,
 }
 
 impl<E> Deref for TestEngine<E> {
@@ -29,7 +30,7 @@ pub fn rocks_engine() -> TestEngine<storage::RocksEngine> {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let engine =
         storage::RocksEngine::open(folder.path(), storage::RocksOptions::kv()).expect("a fresh database opens");
-    TestEngine { engine, _folder: Some(folder) }
+    TestEngine { engine, _folder: Some(Box::new(folder)) }
 }
 
 /// Makes each named generic function, which takes `&impl Engine`, a test over the in-memory engine (`mem::name`) and one over RocksDB

@@ -155,7 +155,8 @@ impl Code {
         let unclosed = |line| at(line, "has a bracket, string or comment that is not closed, or not opened");
         for tokens::Identifier { word, line, calls_macro } in tokens::identifiers(&self.text).map_err(unclosed)? {
             if FORBIDDEN.contains(&word.as_str()) {
-                return Err(at(line, &format!("contains the forbidden word `{word}`; rename or remove it")));
+                let tip = if word == "env" { " (prints need no switch: only a failed test shows them)" } else { "" };
+                return Err(at(line, &format!("contains the forbidden word `{word}`; rename or remove it{tip}")));
             }
             if macros.contains(&word.as_str()) && !calls_macro {
                 return Err(at(line, &format!("uses the name `{word}` other than to call that macro; rename it")));

@@ -15,8 +15,10 @@ use crate::{
 };
 
 /// The other commands of a partial handout, each with the project after which it must work.
-const TOOLS: [(&str, &str); 6] = [
+const TOOLS: [(&str, &str); 9] = [
     ("1", "make replay-test TEST=raw_get_1"),
+    ("1", r"printf 'put a 1\nscan' | make store-shell | grep 'a = 1'"),
+    ("2aa", "bash scripts/playground.sh build"),
     ("2ac", "make check-contract"),
     (
         "2ac",
@@ -27,6 +29,7 @@ const TOOLS: [(&str, &str); 6] = [
     ("2b", "bash scripts/playground.sh build"),
     ("3a", "make sim-raft SEEDS=0..5"),
     ("3c", "make sim replay SEEDS=0..2 SEED=1"),
+    ("4b", r"printf 't begin\nt put a 1\nt prewrite\nt commit' | make txn-shell | grep 'write   a@2'"),
 ];
 
 /// Checks these releases in the order given, or one for each project and then the full handout.
@@ -95,6 +98,8 @@ fn shell(line: &str, work: &Path, build: &Path) -> Result<()> {
     println!("==> {line}");
     let mut bash = tree::command("bash");
     bash.current_dir(work).env("CARGO_TARGET_DIR", build).env_remove("MAKEFLAGS").env_remove("MAKELEVEL");
+    // Students in a course compile the handout's own tools.
+    bash.env("TINYKV_TOOLS_CACHE", build.join("no-tools"));
     // The simulators run only a few seeds here, so their compile time is what counts.
     bash.env("CARGO_PROFILE_OPTIMIZED_OPT_LEVEL", "0");
     let output = bash.args(["-o", "pipefail", "-c", &format!("exec 2>&1; {line}")]).output().map_err(at("bash"))?;

@@ -9,6 +9,7 @@
 //! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
 //! | `later.rs` | the Makefile's rules for the targets of later releases |
 //! | `workflow.rs` | the workflow for GitHub Actions |
+//! | `tools.rs` | shares the compiled tools with the handout |
 //! | `check.rs` | `make check-handouts` |
 //!
 //! Invariants: no three consecutive lines of a solution remain anywhere, and the same tree gives the same files.
@@ -24,6 +25,7 @@ mod modules;
 pub mod partial;
 #[cfg(test)]
 mod tests;
+pub mod tools;
 mod ungraded;
 pub mod workflow;
 
@@ -138,6 +140,7 @@ fn write(
     }
     let projects = release.unwrap_or(blank);
     hunt::source::hand_out(out, labs, release.unwrap_or(&labs.projects), help.hints)?;
+    tree::write(&out.join(tools::VERSION), &(tools::version()? + "\n"))?;
     given::record(out)?;
     workflow::write(out, projects, workflow::RUST_CACHE)?;
     Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()), help.full_detail)?;

@@ -37,6 +37,7 @@ pub struct Releases {
 struct Additions {
     files: Vec<String>,
     targets: Vec<String>,
+    features: Vec<String>,
     profiles: Vec<String>,
 }
 
@@ -102,7 +103,8 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
 
     let graded = projects.iter().flat_map(|project| &project.tests).map(|test| test.name.clone());
     let graded = graded.chain([hunt::workload::TEST.to_owned()]).collect();
-    let (mut kept, mut used, off) = (BTreeMap::new(), BTreeSet::new(), &releases.features_off);
+    let off = &Vec::from_iter(releases.of(later).flat_map(|it| &it.features).chain(&releases.features_off).cloned());
+    let (mut kept, mut used) = (BTreeMap::new(), BTreeSet::new());
     for directory in files.texts.keys().filter_map(|name| name.strip_suffix("/Cargo.toml")) {
         let mut modules = Modules { available: &files.texts, off, found: BTreeMap::new() };
         for name in files.texts.keys() {
@@ -123,13 +125,13 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     Ok(())
 }
 
-/// Whether a path in a package is the root of a library, a program, or a test target of these projects.
+/// Whether a path in a package is the root of a library, a program, an example, or a test target of these projects.
 fn is_target(path: &str, projects: &[Project]) -> bool {
     let stem = path.strip_suffix("/main.rs").or_else(|| path.strip_suffix(".rs")).unwrap_or_default();
     let mut arguments = projects.iter().flat_map(|project| project.cargo.windows(2).chain(project.cluster.windows(2)));
     match stem.rsplit_once('/') {
         Some(("tests", name)) => arguments.any(|pair| pair == ["--test", name]),
-        Some(("src/bin", _)) => true,
+        Some(("src/bin" | "examples", _)) => true,
         _ => ["build", "src", "src/lib"].contains(&stem),
     }
 }

@@ -38,9 +38,9 @@ fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targ
         let release = cut_to_release(files.clone(), &labs, Some(&labs.projects[..=index])).unwrap();
         problems.extend(inspect::page_problems(&release).iter().map(|it| format!("through {}: {it}", project.id)));
         if index == 0 {
-            let targets = ["test-project2ab", "playground", "cluster", "test-project1", "fmt", "clutser"];
+            let targets = ["test-project2ab", "txn-shell", "cluster", "test-project1", "fmt", "clutser"];
             let releases = targets.map(|target| inspect::release_for(&release, target).unwrap_or_default());
-            assert_eq!(releases, ["THROUGH=2a", "THROUGH=2b", "THROUGH=full", "", "", ""]);
+            assert_eq!(releases, ["THROUGH=2a", "THROUGH=4", "THROUGH=full", "", "", ""]);
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");

@@ -67,7 +67,7 @@ pub enum Command {
         #[arg(long)]
         only: Option<String>,
     },
-    /// In such a copy: narrow the bug down in steps.
+    /// In such a copy: narrow the bug down in steps. In a lab: show the hints of the current exercise.
     #[non_exhaustive]
     HuntHint {
         /// How many hints to show.
@@ -139,7 +139,7 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
     catalogue::pack(&copy.join(CURRENT), &None::<Group>)?;
     copy::sources(root, &names, &copy, &if own.is_none() { planted } else { Default::default() })?;
     let profiles = group.cargo.windows(2).filter(|pair| pair[0] == "--profile").map(|pair| pair[1].as_str());
-    for profile in BTreeSet::from_iter(profiles.chain(["debug"])) {
+    for profile in BTreeSet::from_iter(profiles.chain(["debug"]).filter(|it| tree::target().join(it).exists())) {
         copy::build(&tree::target().join(profile), &copy.join("target").join(profile)).map_err(at(out))?;
     }
     // The compiler's incremental state does not survive a copy. This level halves the build, and runs as fast.
@@ -208,8 +208,9 @@ fn test(seed: Option<u64>, shrinks: bool, only: Option<String>) -> Result<()> {
 }
 
 fn hint(step: usize) -> Result<()> {
-    let usage = || Error::Usage("EXERCISE is required. Example: make hint EXERCISE=raw::get".to_owned());
-    let group: Group = catalogue::unpack(&tree::root().join(CURRENT))?.ok_or_else(usage)?;
+    let Some(group) = catalogue::unpack::<Group>(&tree::root().join(CURRENT))? else {
+        return crate::student::hint(step);
+    };
     let hints = Vec::from_iter(group.hunt.iter().flat_map(|hunt| &hunt.hints));
     for (number, hint) in (1..=step).zip(&hints) {
         println!("{}\n", paragraph(&format!("Hint {number} of {}: {hint}", hints.len())));

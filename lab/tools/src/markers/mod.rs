@@ -168,8 +168,9 @@ pub fn without_warnings(manifest: &str) -> String {
     }
     let clippy = format!("\n[{table}.clippy]\n");
     let signatures = "# The exercises' signatures are given.\nboxed_local = \"allow\"\nptr_arg = \"allow\"\n";
-    format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}")
-        .replace(&clippy, &format!("{clippy}{signatures}"))
+    let lints = ["dead_code", "unreachable_code", "unused_imports", "unused_mut", "unused_variables"];
+    let allowed = String::from_iter(lints.map(|lint| format!("{lint} = \"allow\"\n")));
+    format!("{before}{header}{reason}\n{allowed}{after}").replace(&clippy, &format!("{clippy}{signatures}"))
 }
 
 fn may_have_exercises(name: &str) -> bool {

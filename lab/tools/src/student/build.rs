@@ -45,31 +45,51 @@ pub fn run<T>(
     if let Some(name) = view.missing.first() {
         return Err(Error::Usage(format!("{name} is missing, is a link, or is over 1 MiB; the grader needs the file")));
     }
+    let mut warnings = String::new();
+    let mut attempt = |runner: Runner| {
+        let runner = runner.deferring();
+        let outcome = test(&runner);
+        warnings = runner.into_warnings();
+        outcome
+    };
     let mut outcome = accepted_solutions(lab, project).map_err(rejected).and_then(|solutions| {
         if !changes.exist && view.notes.is_empty() {
-            return touch_restored_files(lab).and_then(|()| test(&Runner::here()));
+            return touch_restored_files(lab).and_then(|()| attempt(Runner::here()));
         }
         let scratch = scratch()?;
-        test(&write(lab, &[view.files(&|_| true, |_, _| None), solutions], &scratch)?)
+        attempt(write(lab, &[view.files(&|_| true, |_, _| None), solutions], &scratch)?)
     });
-    let mut notes = view.notes.clone();
+    let (mut notes, mut discarded) = (view.notes.clone(), discarded(&changes, project));
+    if let Err(Error::DoesNotCompile { errors }) = &outcome {
+        // What the grader leaves out may be the cause, and the compiler's advice would then mislead.
+        notes.drain(..).chain(discarded.take()).for_each(|note| warn(&note));
+        eprint!("\n{errors}");
+    }
     let has_failed = matches!(outcome, Err(Error::DoesNotCompile { .. } | Error::TestsFailed(_)));
     if has_failed && (is_thorough || view.has_later_work() || changes.exist && view.has_own_imports()) {
         let scratch = scratch()?;
         if let Some((runner, left_out)) = salvage(lab, project, &view, &scratch)? {
-            (outcome, notes) = (test(&runner), left_out);
+            (outcome, notes) = (attempt(runner), left_out);
         }
     }
-    notes.iter().for_each(|note| warn(note));
-    if !changes.places.is_empty() {
-        let taken = match project.is_design() {
-            true => "the Rust files in lab/design/*/solution/src",
-            false => "exercises, imports, the `lab:helpers` blocks and each struct's `FIELDS` blocks",
-        };
-        let places = Vec::from_iter(changes.places.iter().take(LISTED).cloned()).join("\n  ");
-        warn(&format!("the grader discards these changes, so this run did too:\n  {places}\nIt takes only {taken}."));
+    if outcome.is_ok() {
+        eprint!("{warnings}");
     }
+    notes.iter().chain(&discarded).for_each(|note| warn(note));
     outcome
+}
+
+/// The warning about the changes that the grader discards, if there are any.
+fn discarded(changes: &Changes, project: &Project) -> Option<String> {
+    let taken = match project.is_design() {
+        true => "the Rust files in lab/design/*/solution/src",
+        false => "exercises, imports, the `lab:helpers` blocks and each struct's `FIELDS` blocks",
+    };
+    let places = Vec::from_iter(changes.places.iter().take(LISTED).cloned()).join("\n  ");
+    let tip = if places.contains("Cargo.toml") { " You cannot add dependencies." } else { "" };
+    let text =
+        format!("the grader discards these changes, so this run did too:\n  {places}\nIt takes only {taken}.{tip}");
+    (!places.is_empty()).then_some(text)
 }
 
 /// Prints a warning at the width of the report.
@@ -83,7 +103,6 @@ fn salvage(lab: &Lab, project: &Project, view: &View, scratch: &Path) -> Result<
     if project.solution.is_some() {
         return Ok(None);
     }
-    eprintln!("\nLike the grader, trying again without the code that this project should not need.");
     if project.layers.is_empty() {
         let attempt = |files: &Texts| {
             let runner = write(lab, std::slice::from_ref(files), scratch)?.silenced();

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `build.rs`, `program.rs` | test what the grader will test, in Rust and in other languages |
 //! | `changes.rs` | the edits that the grader discards |
+//! | `loops.rs` | finds an endless loop |
+//! | `keys.rs` | the keyboard of `make watch` |
 //! | `results.rs` | the last outcome of each test |
 //! | `progress.rs`, `watch.rs`, `submission.rs` | the commands of those names |
 //!
@@ -11,6 +13,8 @@
 
 pub mod build;
 mod changes;
+mod keys;
+pub mod loops;
 pub mod program;
 pub mod progress;
 mod results;
@@ -76,6 +80,14 @@ pub fn run(root: &Path, labs: &Labs, command: Command) -> Result<()> {
         Command::Watch { project } => watch::run(&lab, &group(project)?),
         Command::Submission { projects } => submission::run(&lab, &projects),
     }
+}
+
+/// Shows the hints of the exercise that `make progress` names.
+pub fn hint(step: usize) -> Result<()> {
+    let (labs, example) = (labs()?, "Example: make hint EXERCISE=raw::get");
+    let next = Lab::open(tree::root(), &labs)?.map(|lab| progress::next(&lab, &lab.projects())).transpose()?.flatten();
+    let none = || Error::Usage(format!("EXERCISE is required, because no exercise is in progress. {example}"));
+    crate::hints::show(&next.and_then(|it| it.exercise).ok_or_else(none)?, step)
 }
 
 /// The projects of this tree. A handout's come from its pack, because the grader ignores edits of points and limits.

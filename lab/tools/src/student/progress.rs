@@ -15,6 +15,19 @@ use crate::{
 /// Set for the commands of `make watch`, which shows the next step itself.
 pub const WATCHED: &str = "TINYKV_WATCHED";
 
+/// What a student can run after a project, and what it shows.
+const OFFERS: [(&str, &str, &str); 9] = [
+    ("1", "store-shell", "put, get and scan on your store"),
+    ("2aa", "playground", "watch your nodes elect a leader"),
+    ("2ab", "playground", "in scenario 2AB, watch your leader repair a log"),
+    ("2ac", "check-contract", "find the bugs in your Raft that would surface in 2B"),
+    ("2b", "playground", "follow a write through your stores"),
+    ("2c", "check-contract", "check your Raft again, now with snapshots"),
+    ("3a", "check-contract", "check your Raft again, now with conf changes"),
+    ("3c", "playground", "in scenario 3C, add a store and watch your scheduler fill it"),
+    ("4b", "txn-shell", "step two transactions through each other"),
+];
+
 /// An exercise, a milestone, or a run of a whole project.
 pub struct Step<'a> {
     pub project: &'a Project,
@@ -22,6 +35,8 @@ pub struct Step<'a> {
     pub command: String,
     /// Whether it is an exercise that has not been started.
     pub is_stub: bool,
+    /// The name that `make hint` takes, if it is an exercise.
+    pub exercise: Option<String>,
     title: String,
     /// Labels and places.
     details: Vec<(&'static str, String)>,
@@ -31,7 +46,7 @@ impl<'a> Step<'a> {
     /// A run of all tests of a project.
     pub fn whole(project: &'a Project) -> Self {
         let title = "all its tests together".to_owned();
-        Self { project, command: project.make_target(), is_stub: false, title, details: Vec::new() }
+        Self { project, command: project.make_target(), is_stub: false, exercise: None, title, details: Vec::new() }
     }
 
     /// What to do, and where.
@@ -78,10 +93,11 @@ fn next_exercise<'a>(
             let line = submission.piece(region).map_or(region.begin + 1, |code| code.line);
             let mut details = vec![("edit", format!("{file}:{line}"))];
             details.extend(hints::specification(region)?.map(|page| ("read", format!("{page}, section {name}"))));
-            details.push(("hint", format!("make hint EXERCISE={}/{name}", project.id)));
+            let exercise = format!("{}/{name}", project.id);
+            details.push(("hint", format!("make hint EXERCISE={exercise}")));
             let title = format!("exercise {number} of {}: {name}", project.exercises.len());
             let command = format!("{} EXERCISE={name}", project.make_target());
-            return Ok(Some(Step { project, command, is_stub, title, details }));
+            return Ok(Some(Step { project, command, is_stub, exercise: Some(exercise), title, details }));
         }
     }
     Ok(None)
@@ -100,7 +116,33 @@ fn milestone<'a>(lab: &Lab, project: &'a Project, test: &Test) -> Step<'a> {
         ("read", heading.map_or(name.clone(), |index| format!("{name}:{}, section Milestones", index + 1)))
     }));
     let command = format!("{} MILESTONE={number}", project.make_target());
-    Step { project, command, is_stub: false, title, details }
+    Step { project, command, is_stub: false, exercise: None, title, details }
+}
+
+/// A line for each exercise or milestone of a project, with its tests that pass.
+pub fn steps(lab: &Lab, project: &Project) -> String {
+    let results = Results::load(lab, project);
+    let mut names = Vec::from_iter(project.exercises.iter().chain(project.tests.iter().flat_map(|it| &it.milestone)));
+    names.dedup();
+    let line = |name: &String| {
+        let tests = project.tests_of(name);
+        let passed = tests.iter().filter(|test| results.passed(test) == Some(true)).count();
+        format!("{passed:>4} of {:<3} tests pass  {name}\n", tests.len())
+    };
+    names.into_iter().map(line).collect()
+}
+
+/// The offers of the finished projects. Each stands until its result is stale, or the next project is finished too.
+pub fn offers(lab: &Lab) -> String {
+    let projects = lab.projects();
+    let is_done = |project: &Project| Results::load(lab, project).points(project) == project.points();
+    let is_due = |id: &str| {
+        let mut rest = projects.iter().skip_while(|it| it.id != id);
+        rest.next().is_some_and(|it| is_done(it) && !Results::load(lab, it).is_stale(it))
+            && !rest.next().is_some_and(|it| is_done(it))
+    };
+    let due = OFFERS.iter().filter(|(id, ..)| is_due(id));
+    due.map(|(id, target, what)| format!("Project {id} is done. Try `make {target}`: {what}.\n\n")).collect()
 }
 
 /// The table of all projects, and the next step among `chosen`.
@@ -128,12 +170,19 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if !lab.labs.later.is_empty() {
         page += &format!("in later releases: {}\n", lab.labs.later.join(", "));
     }
-    if let Some((project, _)) = projects.iter().zip(&rows).find(|(_, row)| row.2 == "stale") {
-        page += &format!("stale: the code has changed since some tests ran; run `make {}`\n", project.make_target());
-    }
+    page += &stale_notice(lab, projects.iter().copied());
     #[cfg(feature = "guided")]
     let page = page + &crate::hunt::offers(&lab.root, lab.labs, |it| Results::load(lab, it).points(it) == it.points())?;
     Ok(format!("{page}\n{}", outlook(lab, chosen)?))
+}
+
+/// A line about the first of these projects whose result is stale, if any.
+pub fn stale_notice<'a>(lab: &Lab, projects: impl Iterator<Item = &'a Project>) -> String {
+    let stale = projects
+        .map(|it| (it, Results::load(lab, it)))
+        .find(|(it, results)| results.is_stale(it) && !results.is_void());
+    let notice = |target| format!("stale: the code has changed since some tests ran; run `make {target}`\n");
+    stale.map(|(project, _)| notice(project.make_target())).unwrap_or_default()
 }
 
 /// Prints the next step after a successful test run whose results count. Standard output still ends with the total.
@@ -147,9 +196,9 @@ pub fn show_next(lab: &Lab) -> Result<()> {
 /// The next step, preferably among `chosen`, or what follows the last.
 fn outlook(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if let Some(step) = next(lab, &[chosen, &lab.projects()].concat())? {
-        return Ok(step.describe());
+        return Ok(offers(lab) + &step.describe());
     }
     let later = lab.is_rust().then(|| release::how_to_continue(None)).flatten().map(|it| it + "\n");
     let done = "All tests pass. `make submission` packs your work.";
-    Ok(format!("{done}\n{}", later.unwrap_or_default()))
+    Ok(format!("{}{done}\n{}", offers(lab), later.unwrap_or_default()))
 }

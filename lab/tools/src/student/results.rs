@@ -31,7 +31,7 @@ pub struct Results {
     tests: BTreeMap<String, Entry>,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Default, Deserialize, Serialize)]
 struct Entry {
     passed: bool,
     /// The digest of the code that was tested.
@@ -61,6 +61,10 @@ impl Results {
 
     /// Notes that this code is rejected or does not compile. The outcomes stay, because they say which step is next.
     pub fn void(&mut self) {
+        if self.tests.is_empty() {
+            // No test has this name, so the entry only carries the mark.
+            self.tests.insert(String::new(), Entry::default());
+        }
         self.tests.values_mut().for_each(|entry| entry.code = format!("{VOID}{}", self.code));
         self.save();
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::{Lab, Results, changes::Changes, progress, submission};
+use super::{Lab, Results, changes::Changes, progress, submission, watch};
 use crate::{
     grade::{given, view::View},
     labs::Labs,
@@ -101,6 +101,30 @@ fn a_project_is_graded_with_the_students_other_exercises_and_fields_on_their_own
     assert_eq!([handout.view("2aa"), handout.view("2ab")], [Ok(tidy.clone()), Ok(tidy)]);
     let view = handout.edit("given: u8,\n", "given: u8,\nstray: u8,\n").view("2ab").unwrap();
     assert_eq!(view, handout.lab().read(NAME).replace("stray: u8,", ""));
+}
+
+#[test]
+fn a_finished_project_offers_its_command_until_the_next_is_finished() {
+    let handout = Handout::new();
+    let offered = ["one_2aa", "two_2aa", "three_2ab", "all_2ab"].map(|test| {
+        handout.record(test, true, "");
+        ["elect a leader", "repair a log"].map(|offer| handout.page().contains(offer))
+    });
+    assert_eq!(offered, [[false, false], [true, false], [true, false], [false, true]]);
+}
+
+#[test]
+fn watch_calls_no_edited_project_done_and_names_no_exercise_after_a_compile_error() {
+    let handout = Handout::new();
+    let second = &handout.labs.projects[1];
+    let footer = || watch::footer(&handout.lab(), &progress::Step::whole(second));
+    let shown = || ["2aa is done", "run `make test-project2aa`", "Next: "].map(|text| footer().contains(text));
+    ["one_2aa", "two_2aa"].into_iter().for_each(|test| handout.record(test, true, ""));
+    assert_eq!(shown(), [true, false, true]);
+    handout.solve("2AA: one", "edited()");
+    assert_eq!(shown(), [false, true, true]);
+    Results::load(&handout.lab(), second).void();
+    assert_eq!(shown(), [false; 3]);
 }
 
 #[test]

@@ -5,20 +5,24 @@
 use std::{
     collections::BTreeSet,
     io::{IsTerminal, stdout},
+    ops::ControlFlow,
     path::Path,
-    sync::mpsc::sync_channel,
-    time::Duration,
+    sync::mpsc::{Receiver, sync_channel},
+    time::{Duration, Instant},
 };
 
 use notify::{Event, RecursiveMode, Watcher};
 
 use super::{
-    Lab, Results, make,
+    Lab, Results,
+    keys::{CTRL_C, Keys},
+    make,
     progress::{self, Step},
 };
 use crate::{
     error::{Error, Result, at},
-    grade::given,
+    grade::given::{self, Texts},
+    hints,
     labs::Project,
     tree,
 };
@@ -48,18 +52,59 @@ pub fn run(lab: &Lab, projects: &[&Project]) -> Result<()> {
         let Some(step) = advance(lab, projects, current)? else {
             return progress::page(lab, projects).map(|page| print!("\n{page}"));
         };
-        let (points, possible) = (Results::load(lab, step.project).points(step.project), step.project.points());
-        println!("\n{}\n{points} of {possible} points so far. Waiting for a save; Ctrl-C stops.", step.describe());
+        println!("\n{}", footer(lab, &step));
         current = Some(step.project);
-        while lab.graded_files() == tested {
-            let _ = events.recv_timeout(POLL);
-            while events.recv_timeout(QUIET).is_ok() {}
+        if wait(lab, &step, &tested, &events).is_break() {
+            return Ok(());
         }
         if tree::read_if_present(&lab.root.join(given::FILE))? != release {
             return Err(Error::Usage("the lab was moved or upgraded; start `make watch` again".to_owned()));
         }
         if stdout().is_terminal() {
             print!("\x1b[H\x1b[2J");
+        }
+    }
+}
+
+/// What follows the output of the tests. A compile error has its own location, so no exercise is named then.
+pub(super) fn footer(lab: &Lab, step: &Step) -> String {
+    let (project, results) = (step.project, Results::load(lab, step.project));
+    if results.is_void() {
+        return "Fix the error above. Your earlier results are kept.".to_owned();
+    }
+    let earlier = lab.projects().into_iter().rev().skip_while(|it| it.id != project.id).skip(1);
+    let stale = progress::stale_notice(lab, earlier);
+    let score = format!("Project {}: {} of {} points so far.", project.id, results.points(project), project.points());
+    format!("{}{}\n{stale}{score}", progress::offers(lab), step.describe())
+}
+
+/// Serves the keyboard until the files differ from `tested`, or the student reruns or quits.
+fn wait(lab: &Lab, step: &Step, tested: &Texts, events: &Receiver<()>) -> ControlFlow<()> {
+    let (keys, mut hints_shown, mut compared) = (Keys::open(), 0, Instant::now());
+    let choices = if keys.is_some() { "h: next hint / l: list / r: rerun / q: quit" } else { "Ctrl-C stops." };
+    println!("Waiting for a save. {choices}");
+    loop {
+        if events.recv_timeout(QUIET).is_ok() || compared.elapsed() >= POLL {
+            while events.recv_timeout(QUIET).is_ok() {}
+            compared = Instant::now();
+            if lab.graded_files() != *tested {
+                return ControlFlow::Continue(());
+            }
+        }
+        while let Some(key) = keys.as_ref().and_then(Keys::pressed) {
+            match (key, &step.exercise) {
+                (b'q' | CTRL_C, _) => return ControlFlow::Break(()),
+                (b'r', _) => return ControlFlow::Continue(()),
+                (b'l', _) => print!("\n{}", progress::steps(lab, step.project)),
+                (b'h', None) => println!("\nOnly exercises have hints."),
+                (b'h', Some(exercise)) => {
+                    hints_shown += 1;
+                    println!();
+                    hints::show(exercise, hints_shown).unwrap_or_else(|error| eprintln!("error: {error}"));
+                }
+                _ => continue,
+            }
+            println!("\nWaiting for a save. {choices}");
         }
     }
 }
@@ -86,6 +131,9 @@ fn advance<'a>(lab: &Lab, projects: &[&'a Project], mut current: Option<&'a Proj
         println!("{}$ make {}", if tried.len() > 1 { "\n" } else { "" }, step.command);
         // The results tell whether it passed.
         make(&lab.root).args(step.command.split(' ')).env(progress::WATCHED, "1").status().map_err(at("make"))?;
+        if Results::load(lab, step.project).is_void() {
+            return Ok(Some(step));
+        }
         current = Some(step.project);
     }
 }

@@ -15,6 +15,11 @@ pub const MEMORY: u64 = 1 << 30;
 /// What a report says of a test that ran out of memory.
 pub const ENDLESS_ALLOCATION: &str = "check for an infinite loop that allocates, such as one that sends messages";
 
+/// Whether a test's output, or its complaint, says that it was stopped at a limit.
+pub fn has_stopped(output: &str) -> bool {
+    output.contains("; check for an infinite loop")
+}
+
 /// The limits of a test. The default has none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Guard {
@@ -27,7 +32,7 @@ pub struct Guard {
 impl Guard {
     /// How many tests can reach their memory limit at once without exhausting this machine.
     pub fn most_parallel(&self) -> usize {
-        let count = self.memory.zip(bytes_in("/proc/meminfo", "MemAvailable:")).map(|(each, free)| free / each);
+        let count = self.memory.and_then(|each| Some(available_memory()? / each));
         count.map_or(usize::MAX, |count| count.max(1) as usize)
     }
 }
@@ -87,6 +92,14 @@ impl Usage {
         }
         usage
     }
+}
+
+/// macOS tells only the size of its memory, of which the tests may take half.
+fn available_memory() -> Option<u64> {
+    bytes_in("/proc/meminfo", "MemAvailable:").or_else(|| {
+        let size = Command::new("/usr/sbin/sysctl").args(["-n", "hw.memsize"]).output().ok()?.stdout;
+        Some(str::from_utf8(&size).ok()?.trim().parse::<u64>().ok()? / 2)
+    })
 }
 
 fn bytes_in(file: &str, label: &str) -> Option<u64> {

@@ -99,11 +99,14 @@ fn run_chosen(lab: Option<&Lab>, project: &Project, tests: &[&Test]) -> Result<(
     settings::given_layers(project)?;
     println!("project {}: {}\n", project.id, project.title);
     let mut session = Session::new(lab, project, tests);
-    match lab {
-        Some(lab) => student::build::run(lab, project, false, |runner| session.run(runner).map(|()| session.report()))
-            .inspect_err(|_| session.void())?,
-        None => session.run(&Runner::here()).and_then(|()| session.report()),
+    let Some(lab) = lab else { return session.run(&Runner::here()).and_then(|()| session.report()) };
+    let verdict = student::build::run(lab, project, false, |runner| session.run(runner).map(|()| session.report()));
+    let verdict = verdict.inspect_err(|_| session.void())?;
+    // A scored workflow has no time to spare.
+    if let Some(test) = session.first_stopped().filter(|_| env::var_os("TINYKV_OUTCOMES").is_none()) {
+        student::loops::report(lab, project, &test.name).unwrap_or_else(|error| eprintln!("warning: {error}"));
     }
+    verdict
 }
 
 fn chosen<'a>(project: &'a Project, only: &str, milestone: Option<u32>) -> Result<Vec<&'a Test>> {
@@ -159,8 +162,13 @@ fn show_shrunk(name: &str, mut tests: Vec<(Program, String)>) -> Result<()> {
 /// Compiles a graded test of the project, and finds it for each engine. Its output is for a person, not for scoring.
 fn named(project: &Project, name: &str) -> Result<Vec<(Program, String)>> {
     Lab::open(tree::root(), &Labs::load()?)?.iter().try_for_each(student::build::touch_restored_files)?;
+    find_named(&Runner::here(), project, name)
+}
+
+/// The same in any tree.
+pub(crate) fn find_named(runner: &Runner, project: &Project, name: &str) -> Result<Vec<(Program, String)>> {
     let stage = stages(project)?.into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
-    let mut tests = find_in(&Runner::here(), project, &stage.expect("invariant: every test is in a stage"))?;
+    let mut tests = find_in(runner, project, &stage.expect("invariant: every test is in a stage"))?;
     tests.retain(|(_, path)| name_of(path) == name);
     tests.iter_mut().for_each(|(program, _)| program.variables.retain(|(name, _)| name != SUMMARY));
     Ok(tests)

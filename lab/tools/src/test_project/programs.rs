@@ -1,9 +1,12 @@
 //! The test programs of a project, compiled by cargo, and the graded tests in them.
 
 use std::{
-    io::{BufRead, BufReader},
+    collections::BTreeSet,
+    io::{BufRead, BufReader, IsTerminal, Read, stderr},
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::{Mutex, PoisonError},
+    thread,
 };
 
 use serde::Deserialize;
@@ -22,6 +25,8 @@ pub struct Runner {
     shares_target: bool,
     /// Whether the compiler's errors are returned instead of printed.
     is_silent: bool,
+    /// The compiler's warnings, if they are kept for a student's terminal.
+    warnings: Option<Mutex<BTreeSet<String>>>,
 }
 
 /// A compiled test program.
@@ -94,13 +99,7 @@ impl Message {
 impl Runner {
     /// For this tree.
     pub fn here() -> Self {
-        Self {
-            folder: tree::root().to_owned(),
-            target: tree::target(),
-            locked_in: false,
-            shares_target: false,
-            is_silent: false,
-        }
+        Self::of_copy(tree::root(), &tree::target())
     }
 
     /// For a copy, which is compiled in a folder of its own.
@@ -111,6 +110,7 @@ impl Runner {
             locked_in: false,
             shares_target: false,
             is_silent: false,
+            warnings: None,
         }
     }
 
@@ -122,6 +122,16 @@ impl Runner {
     /// Returns the compiler's errors instead of printing them.
     pub(crate) fn silenced(self) -> Self {
         Self { is_silent: true, ..self }
+    }
+
+    /// Like [`silenced`](Self::silenced), but keeps the warnings, and uses colours on a terminal.
+    pub(crate) fn deferring(self) -> Self {
+        Self { warnings: Some(Mutex::default()), ..self.silenced() }
+    }
+
+    /// The warnings that were kept.
+    pub(crate) fn into_warnings(self) -> String {
+        self.warnings.into_iter().flat_map(|it| it.into_inner().unwrap_or_else(PoisonError::into_inner)).collect()
     }
 
     /// The tree.
@@ -143,28 +153,41 @@ impl Runner {
         Ok(tree::cargo())
     }
 
-    /// Compiles the test programs that these arguments of `cargo test` select. The compiler's complaints go to stderr, for code that nobody has read into the error; cargo's list of
-    /// crates goes nowhere.
+    /// Compiles the test programs that these arguments of `cargo test` select. Each diagnostic appears once, even if
+    /// several targets have it: on stderr, or if the runner is silent, in the error.
     pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
         let mut cargo = self.cargo()?;
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
         // Cargo tells two copies of a crate apart only if one has a wrapper. This one changes nothing.
         cargo.envs(self.shares_target.then_some(("RUSTC_WORKSPACE_WRAPPER", "env")));
         cargo.arg("test").args(arguments);
-        let format = if self.is_silent { "json" } else { "json-render-diagnostics" };
-        cargo.args(["--quiet", "--no-run", "--message-format", format]).stdout(Stdio::piped());
+        let is_shown = !self.is_silent || self.warnings.is_some();
+        let has_colours = is_shown && stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+        let format = if has_colours { "json-diagnostic-rendered-ansi" } else { "json" };
+        cargo.args(["--color=never", "--no-run", "--message-format", format]);
+        cargo.stdout(Stdio::piped()).stderr(Stdio::piped());
         let failed = |error: std::io::Error| Error::Cargo(error.to_string());
         let mut child = cargo.spawn().map_err(failed)?;
         let output = child.stdout.take().expect("invariant: stdout is piped");
-        let (mut programs, mut errors) = (Vec::new(), String::new());
+        let notices = child.stderr.take().expect("invariant: stderr is piped");
+        let notices = thread::spawn(|| read_notices(notices));
+        let (mut programs, mut errors, mut seen) = (Vec::new(), String::new(), BTreeSet::new());
         let mut progress = Progress::new("crates compiled: ", " so far");
         for line in BufReader::new(output).lines() {
             progress.advance();
             // A build script may print anything.
             let Ok(message) = serde_json::from_str::<Message>(&line.map_err(failed)?) else { continue };
             let name = message.program_name();
-            if message.complaint.level == "error" {
-                errors.extend(message.complaint.rendered);
+            if let Some(text) = message.complaint.rendered.filter(|text| seen.insert(identity(text))) {
+                match (message.complaint.level.as_str(), &self.warnings) {
+                    _ if !self.is_silent => {
+                        progress.clear();
+                        eprint!("{text}");
+                    }
+                    ("warning", Some(kept)) => _ = kept.lock().unwrap_or_else(PoisonError::into_inner).insert(text),
+                    (level, _) if level.starts_with("error") => errors += &text,
+                    _ => {}
+                }
             }
             if let (Some(file), true) = (message.executable, message.profile.test) {
                 let package = message.manifest_path.parent().map(Path::to_owned).unwrap_or_default();
@@ -174,10 +197,37 @@ impl Runner {
         }
         drop(progress);
         let status = child.wait().map_err(failed)?;
+        let summary = notices.join().expect("invariant: reading lines does not panic");
+        if !status.success() && errors.is_empty() {
+            eprint!("{summary}");
+        }
         #[cfg(feature = "full")]
         errors.extend(crate::sandbox::why_compilation_ended(status));
         if status.success() { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
     }
+}
+
+/// A diagnostic's code and location. Its text differs between a library and its tests, which spell types differently.
+fn identity(diagnostic: &str) -> String {
+    let located = diagnostic.split_once(':').zip(diagnostic.lines().find(|line| line.contains("-->")));
+    located.map_or(diagnostic.to_owned(), |((code, _), place)| format!("{code}{place}"))
+}
+
+/// Prints what cargo waits for. Returns its other notices, which matter only if the compiler has given no reason.
+fn read_notices(output: impl Read) -> String {
+    const WAITS: [&str; 4] = ["Blocking ", "Downloading ", "Updating ", "warning: spurious network"];
+    const PROGRESS: [&str; 3] = ["Compiling ", "Downloaded ", "Locking "];
+    let mut summary = String::new();
+    for line in BufReader::new(output).split(b'\n').map_while(|line| line.ok()) {
+        let line = String::from_utf8_lossy(&line);
+        let is_one_of = |starts: &[&str]| starts.iter().any(|it| line.trim_start().starts_with(it));
+        if is_one_of(&WAITS) {
+            eprintln!("{}{line}", if stderr().is_terminal() { "\r\x1b[K" } else { "" });
+        } else if !is_one_of(&PROGRESS) {
+            summary.extend([&line, "\n"]);
+        }
+    }
+    summary
 }
 
 impl Program {

@@ -4,7 +4,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use super::{Outcome, Program, Run, Runner, find_in, limit_of, name_of, report, run_each, settings, stages, summary};
+use super::{
+    Outcome, Program, Run, Runner, find_in, guard, limit_of, name_of, report, run_each, settings, stages, summary,
+};
 use crate::{
     error::Result,
     labs::{Project, Test},
@@ -80,6 +82,11 @@ impl<'a> Session<'a> {
         if self.project.scoring == Scoring::Harm {
             summary::record_points(&run.score(self.tests.iter().copied()));
         }
+    }
+
+    /// The first test that may have been stopped in an endless loop.
+    pub fn first_stopped(&self) -> Option<&Test> {
+        self.tests.iter().copied().find(|test| self.run.of(&test.name).is_some_and(|it| guard::has_stopped(&it.output)))
     }
 
     /// Prints the report, and fails unless all tests have passed.

@@ -4,7 +4,7 @@ use std::{
     io::{PipeReader, Read, pipe},
     os::unix::process::ExitStatusExt,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
         mpsc::channel,
     },
@@ -20,7 +20,7 @@ use crate::{
 
 /// How much is kept of the beginning and of the end of what a test prints.
 const KEPT: usize = 64 << 10;
-/// How long to wait for the output of a killed test, whose child process may hold the pipe open.
+/// How long to wait for the output of a test that has ended. Its child, or on macOS another test, may hold the pipe.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 /// The exit code of the grader's launcher if it has failed itself. It never passes this code on from a test.
 pub const LAUNCH_FAILED: i32 = 125;
@@ -59,11 +59,16 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
     };
     let (sender, receiver) = channel();
     let (mut monitor, has_advanced) = (guard::Monitor::default(), Arc::new(AtomicBool::new(false)));
-    let heartbeat = Arc::clone(&has_advanced);
-    thread::spawn(move || sender.send(read(reader, || heartbeat.store(true, Relaxed))));
-    let (mut output, ending) = loop {
-        if let Ok(output) = receiver.recv_timeout(guard::PERIOD.min(limit.saturating_sub(begin.elapsed()))) {
-            break (output, None);
+    let kept = Arc::new(Mutex::default());
+    let (heartbeat, buffer) = (Arc::clone(&has_advanced), Arc::clone(&kept));
+    thread::spawn(move || {
+        read_into(&buffer, reader, || heartbeat.store(true, Relaxed));
+        sender.send(())
+    });
+    let ending = loop {
+        let is_closed = receiver.recv_timeout(guard::PERIOD.min(limit.saturating_sub(begin.elapsed()))).is_ok();
+        if is_closed || child.try_wait().map_err(failed)?.is_some() {
+            break None;
         }
         let late =
             || format!("the test timed out after {} s; check for an infinite loop or a deadlock", limit.as_secs());
@@ -71,9 +76,12 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
         let ending = (begin.elapsed() >= limit).then(late).or_else(objection);
         if ending.is_some() {
             child.kill().map_err(failed)?;
-            break (receiver.recv_timeout(LAST_OUTPUT).unwrap_or_default(), ending);
+            break ending;
         }
     };
+    // This returns at once if the reader has finished.
+    let _ = receiver.recv_timeout(LAST_OUTPUT);
+    let mut output = text_of(&kept);
     let status = child.wait().map_err(failed)?;
     if program.locked_in && status.code() == Some(LAUNCH_FAILED) {
         return Err(Error::Usage(format!("the sandbox failed: {}", output.lines().last().unwrap_or_default())));
@@ -112,9 +120,16 @@ pub fn show(program: &Program, path: &str) -> Result<bool> {
 }
 
 /// Reads to the end, and keeps the beginning and the end of it. Zero bytes are heartbeats, and are dropped.
-pub fn read(mut reader: PipeReader, on_heartbeat: impl Fn()) -> String {
-    let (mut kept, mut piece) = (Vec::new(), vec![0; KEPT]);
+pub fn read(reader: PipeReader, on_heartbeat: impl Fn()) -> String {
+    let kept = Mutex::default();
+    read_into(&kept, reader, on_heartbeat);
+    text_of(&kept)
+}
+
+fn read_into(buffer: &Mutex<Vec<u8>>, mut reader: PipeReader, on_heartbeat: impl Fn()) {
+    let mut piece = vec![0; KEPT];
     while let Ok(length @ 1..) = reader.read(&mut piece) {
+        let kept = &mut *buffer.lock().unwrap_or_else(PoisonError::into_inner);
         if piece[..length].contains(&0) {
             on_heartbeat();
             kept.extend(piece[..length].iter().filter(|byte| **byte != 0));
@@ -125,7 +140,10 @@ pub fn read(mut reader: PipeReader, on_heartbeat: impl Fn()) -> String {
             kept.drain(KEPT..kept.len() - KEPT);
         }
     }
-    String::from_utf8_lossy(&kept).into_owned()
+}
+
+fn text_of(buffer: &Mutex<Vec<u8>>) -> String {
+    String::from_utf8_lossy(&buffer.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
 }
 
 #[cfg(test)]
@@ -165,6 +183,12 @@ mod tests {
         assert!(outcome("exec tail -f /dev/null", guard(100)).output.contains("without progress"));
         let beating = outcome(r#"while [ "$TINYKV_HEARTBEAT" ]; do printf '\0'; done"#, guard(700));
         assert!(beating.output.starts_with("\nthe test timed out after 2 s;"), "{}", beating.output);
+    }
+
+    #[test]
+    fn a_test_passes_although_another_process_holds_its_pipe() {
+        let script = r"while [ -e test ]; do sleep 1; done & printf '\ntest result: ok. 1 passed;'";
+        assert!(outcome(script, Guard::default()).passed);
     }
 
     #[test]

@@ -11,14 +11,22 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::complaint::{Complaint, Tested};
-use crate::{error::Result, labs::Project, markers::regions_in, tree, verdict};
+use super::{
+    complaint::{Complaint, Tested},
+    guard,
+};
+use crate::{
+    error::Result,
+    labs::Project,
+    markers::{regions_in, tag_of},
+    tree, verdict,
+};
 
 /// The file with the symptoms.
 const FILE: &str = "lab/suspects.toml";
 /// How many exercises are named.
 const NAMED: usize = 3;
-/// The score for a panic inside the exercise. The other two scores are at most 1 each.
+/// The score for a panic inside the exercise, or a stall that begins with it. The other two scores are at most 1 each.
 const PANIC: f64 = 2.0;
 /// The weight of an earlier project's exercise, which has presumably passed its own tests.
 const EARLIER: f64 = 0.5;
@@ -88,6 +96,12 @@ impl Symptoms {
         // A failed cluster test is aimed at no exercise, and must not dilute the failures of those that are.
         let is_aimed = |name: &str| candidates.iter().any(|((_, it, symptoms), _)| selects(it, symptoms, name));
         let aimed_failures = tested.iter().filter(|(name, complaint)| complaint.is_some() && is_aimed(name)).count();
+        let has_stalled = |test: &str| {
+            tested.iter().any(|(name, it)| *name == test && it.is_some_and(|it| guard::has_stopped(&it.text)))
+        };
+        let stalled =
+            project.exercises.iter().find(|it| project.tests_of(it).iter().any(|test| has_stalled(&test.name)));
+        let stalled = stalled.map(|name| format!("{} {name}", tag_of(project)));
         let mut scores = Vec::new();
         for &((file, exercise, symptoms), weight) in &candidates {
             let own: Vec<&Tested> = tested.iter().filter(|(name, _)| selects(exercise, symptoms, name)).collect();
@@ -96,7 +110,7 @@ impl Symptoms {
             let listed = violated.iter().filter(|id| symptoms.contains(id));
             let by_invariants = listed.map(|id| (listings(id) as f64).sqrt().recip()).sum::<f64>();
             let has_panicked = failures.iter().any(|it| it.exercise.as_ref() == Some(exercise));
-            let by_panic = if has_panicked { PANIC } else { 0.0 };
+            let by_panic = if has_panicked || stalled.as_ref() == Some(exercise) { PANIC } else { 0.0 };
             let score = weight * (by_tests + by_invariants / violated.len().max(1) as f64) + by_panic;
             if score > 0.0 {
                 scores.push((score, Suspect { exercise: exercise.clone(), file: file.clone(), line: None }));
@@ -176,6 +190,14 @@ mod tests {
         let tested = ["one_2b", "two_2b", "three_2b", "unlisted_2b"].map(|name| (name, complaint(name)));
         let suspects = symptoms.rank(Labs::load().unwrap().project("2b").unwrap(), &tested);
         suspects.into_iter().map(|suspect| suspect.exercise).collect()
+    }
+
+    #[test]
+    fn a_stall_points_to_the_exercise_that_its_test_adds() {
+        let stall = read("the test timed out after 10 s without progress; check for an infinite loop or a deadlock");
+        let (labs, symptoms) = (Labs::load().unwrap(), Symptoms::load(tree::root()).unwrap());
+        let suspects = symptoms.rank(labs.project("1").unwrap(), &[("raw_ttl_1", Some(&stall))]);
+        assert_eq!(suspects[0].exercise, "1 raw::scan_region");
     }
 
     #[test]

@@ -67,7 +67,7 @@ pub fn command(work: &Path, choice: &Choice) -> Result<()> {
     let print = |report| println!("{report}Next: cd {} && make progress", crate::release::quoted(work));
     #[cfg(feature = "full")]
     if tree::root().join(crate::handout::partial::DIRECTORY).exists() {
-        return generate::run(work, choice).map(print);
+        return generate::run(work, choice).map(print).and_then(|()| crate::handout::tools::share());
     }
     if !choice.is_empty() {
         return Err(Error::Usage("omit THROUGH and RELEASE: only the tinykv-rs repository generates releases".into()));
@@ -115,6 +115,10 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
 
 /// The absolute path of a student's tree, which must differ from the tree `source` that upgrades it.
 fn find_work(source: &Path, work: &Path) -> Result<PathBuf> {
+    if !work.exists() {
+        let remedy = "set WORK to the directory that has your work";
+        return Err(Error::Usage(format!("{} does not exist; {remedy}", work.display())));
+    }
     if !work.join("labs.toml").is_file() {
         return Err(Error::Usage(format!("{} is not a handout in Rust; {USAGE}", work.display())));
     }
