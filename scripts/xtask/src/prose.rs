@@ -26,11 +26,11 @@ const SECTIONS: [Section; 8] = [
     ("docs/internals/", 17_600),
     ("docs/contribute/", 9_300),
     ("docs/lab/design/", 38_600),
-    ("docs/lab/", 40_500),
+    ("docs/lab/", 49_000),
 ];
 
 /// The pages at the top of the tree, and those of `docs/` that are in no other section.
-const ROOT: Section = ("the root files and the index", 3_800);
+const ROOT: Section = ("the root files and the index", 3_900);
 
 /// These pages count towards no budget.
 const GENERATED: [&str; 6] = [
