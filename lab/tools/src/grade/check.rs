@@ -13,6 +13,7 @@ use crate::{
     error::{Error, Result, at},
     labs::Labs,
     plain::{self, Pieces},
+    stamp::Stamp,
     tree,
 };
 
@@ -39,6 +40,12 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     for (name, edition) in &students {
         hand_in(editions.course(*edition)?, &Pieces::new(), &class.join(name))?;
     }
+    // Both handouts have the same code around the exercises. Without a stamp, the grader tries the full one first.
+    let partial = class.join("partial");
+    if !editions.recognise(&partial, || Ok(&partial))?.contains(&Edition::Partial) {
+        return Err(Error::TestsFailed("without its stamp, a partial handout is not tried as one".to_owned()));
+    }
+    Stamp::write(&partial, labs.projects.last().map(|it| it.id.as_str()), false)?;
     for release in RELEASES {
         let archive = tree::root().join(format!("tests/released/{release}/submission.tar.xz"));
         fs::copy(&archive, class.join(format!("released-{release}.tar.xz"))).map_err(at(&archive))?;
