@@ -222,6 +222,9 @@ pub struct Envelope {
     pub disk_latency_ticks: u32,
     #[prost(uint32, tag = "8")]
     pub disk_mean_wait: u32,
+    /// On MsgStoreAlive: the whole ticks that syncs of the sender's Raft log keep taking.
+    #[prost(uint32, tag = "9")]
+    pub log_sync_ticks: u32,
 }
 /// Extends raft_cmdpb.AdminCmdType.
 #[non_exhaustive]

@@ -25,6 +25,62 @@ pub struct ReportHealthResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
 }
+/// Which replicas are current, according to the leaders on one store.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplicaReport {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    /// By store: the regions in which it is a current voter. The sender's own entry lists all regions that the report covers.
+    #[prost(btree_map = "uint64, message", tag = "2")]
+    pub current: ::prost::alloc::collections::BTreeMap<u64, RegionIds>,
+    /// The sender is short of disk space, so a quorum that needs it would reject writes.
+    #[prost(bool, tag = "3")]
+    pub lacks_space: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionIds {
+    #[prost(uint64, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportReplicasRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<ReplicaReport>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CanStopRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    /// The members that would stop together. Without any, each member is checked alone.
+    #[prost(uint64, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+    /// The members are schedulers, and not stores.
+    #[prost(bool, tag = "3")]
+    pub are_schedulers: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckReadyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(uint64, tag = "2")]
+    pub store_id: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedundancyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
+    /// Why not; empty for yes.
+    #[prost(string, tag = "2")]
+    pub obstacle: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
     /// A stable name such as "region-no-quorum". It is a string, so that a tool can show the kinds of later releases.
@@ -160,7 +216,16 @@ impl Severity {
     }
 }
 #[cfg(feature = "grpc-client")]
-crate::codec::travels!(ReportHealthRequest, GetHealthRequest, ReportHealthResponse, GetHealthResponse);
+crate::codec::travels!(
+    ReportHealthRequest,
+    GetHealthRequest,
+    ReportReplicasRequest,
+    CanStopRequest,
+    CheckReadyRequest,
+    ReportHealthResponse,
+    GetHealthResponse,
+    RedundancyResponse
+);
 /// The client of `healthpb.Health`.
 #[cfg(feature = "grpc-client")]
 pub mod health_client {
@@ -239,6 +304,27 @@ pub mod health_client {
         ) -> Result<tonic::Response<super::GetHealthResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/healthpb.Health/GetHealth", request.into_request()).await
         }
+        /// Calls `ReportReplicas`.
+        pub async fn report_replicas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportReplicasRequest>,
+        ) -> Result<tonic::Response<super::ReportHealthResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/healthpb.Health/ReportReplicas", request.into_request()).await
+        }
+        /// Calls `CanStop`.
+        pub async fn can_stop(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CanStopRequest>,
+        ) -> Result<tonic::Response<super::RedundancyResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/healthpb.Health/CanStop", request.into_request()).await
+        }
+        /// Calls `CheckReady`.
+        pub async fn check_ready(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckReadyRequest>,
+        ) -> Result<tonic::Response<super::RedundancyResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/healthpb.Health/CheckReady", request.into_request()).await
+        }
     }
 }
 /// The server of `healthpb.Health`.
@@ -267,6 +353,30 @@ pub mod health_server {
             &self,
             request: tonic::Request<super::GetHealthRequest>,
         ) -> Result<tonic::Response<super::GetHealthResponse>, tonic::Status>;
+        /// Answers `ReportReplicas`.
+        async fn report_replicas(
+            &self,
+            request: tonic::Request<super::ReportReplicasRequest>,
+        ) -> Result<tonic::Response<super::ReportHealthResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/healthpb.Health/ReportReplicas"))
+        }
+        /// Answers `CanStop`.
+        async fn can_stop(
+            &self,
+            request: tonic::Request<super::CanStopRequest>,
+        ) -> Result<tonic::Response<super::RedundancyResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/healthpb.Health/CanStop"))
+        }
+        /// Answers `CheckReady`.
+        async fn check_ready(
+            &self,
+            request: tonic::Request<super::CheckReadyRequest>,
+        ) -> Result<tonic::Response<super::RedundancyResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/healthpb.Health/CheckReady"))
+        }
     }
     /// Serves the service with a `T`. Clones share it.
     #[derive(Debug)]
@@ -339,6 +449,13 @@ pub mod health_server {
                     call.unary(|request| async move { service.report_health(request).await })
                 }
                 "/healthpb.Health/GetHealth" => call.unary(|request| async move { service.get_health(request).await }),
+                "/healthpb.Health/ReportReplicas" => {
+                    call.unary(|request| async move { service.report_replicas(request).await })
+                }
+                "/healthpb.Health/CanStop" => call.unary(|request| async move { service.can_stop(request).await }),
+                "/healthpb.Health/CheckReady" => {
+                    call.unary(|request| async move { service.check_ready(request).await })
+                }
                 _ => call.unknown(),
             }
         }

@@ -25,6 +25,16 @@ type Files = BTreeMap<PathBuf, String>;
 /// The crates with generated code. Each has its sources in `proto/` and what becomes of them in `src/generated/`.
 const CRATES: [&str; 2] = ["proto/eraftpb", "proto"];
 
+/// The messages of released packages that can gain fields. List each new message here.
+const GROWING: &[&str] = &[
+    ".healthpb.CanStopRequest",
+    ".healthpb.CheckReadyRequest",
+    ".healthpb.RedundancyResponse",
+    ".healthpb.RegionIds",
+    ".healthpb.ReplicaReport",
+    ".healthpb.ReportReplicasRequest",
+];
+
 /// Replaces the committed code by what the .proto files give.
 pub fn generate() -> Result<()> {
     let fresh = compile()?;
@@ -83,6 +93,9 @@ fn compile() -> Result<Files> {
     // An answer has thousands of pairs, and hardly one carries an error, which is many times larger than a pair.
     config.boxed(".kvrpcpb.KvPair.error");
     config.type_attribute(format!(".{}", extensions::PACKAGE), "#[non_exhaustive]");
+    for message in GROWING {
+        config.type_attribute(message, "#[non_exhaustive]");
+    }
     config.out_dir(scratch.path()).service_generator(Box::<Services>::default());
     config.compile_fds(compiler.file_descriptor_set()).map_err(at(scratch.path()))?;
     let path = scratch.path().join(extensions::PACKAGE).with_extension("rs");
