@@ -4,14 +4,13 @@
 //! undetermined. So it transfers leadership to the best successor, and retries at every tick. The drain is complete
 //! when another peer leads and no proposal is pending. The caller sets the timeout.
 
-use slog::debug;
 use storage::Engine;
 
+use super::leadership::Reason;
 use crate::{
     batch::Router,
     message::{HandedOver, PeerMessage},
     peer::Peer,
-    refusal::Refusal,
 };
 
 /// The progress of giving up a leadership.
@@ -20,8 +19,6 @@ pub(crate) struct Drain {
     waiting: Vec<HandedOver>,
     /// A transfer has begun, so the drain ends only when a new leader is known.
     begun: bool,
-    /// The target of the last transfer.
-    tried: u64,
 }
 
 impl Drain {
@@ -42,28 +39,12 @@ impl<E: Engine> Peer<E> {
         if !self.must_drain() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
             return;
         }
-        let Some(to) = self.best_successor(&self.region) else { return };
-        match self.try_successor(to) {
-            Ok(()) => self.ext.drain.begun = true,
-            Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),
-        }
-    }
-
-    /// Starts a transfer, and remembers the target so that the next attempt prefers another one.
-    pub(in crate::ext) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
-        self.ext.drain.tried = to;
-        // What is here already gets into the log before it closes.
-        self.propose_waiting_writes();
-        self.begin_transfer(to)
+        let Some(to) = self.choose_successor_for(Reason::Drain) else { return };
+        self.ext.drain.begun |= self.try_successor(to);
     }
 
     pub(crate) fn must_drain(&self) -> bool {
         self.ext.is_corrupted || self.ext.drain.is_waited_for()
-    }
-
-    /// Whether this peer was the target of the last transfer.
-    pub(in crate::ext) fn was_tried(&self, id: u64) -> bool {
-        self.ext.drain.tried == id
     }
 
     /// Calls the callbacks once the drain is complete, or if there is no successor.
@@ -72,7 +53,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let over = match self.is_leader() {
-            true => self.best_successor(&self.region).is_none(),
+            true => self.choose_successor_for(Reason::Drain).is_none(),
             false => self.proposals.waiting_clients() == 0 && (self.leadership.leader_id != 0 || !self.ext.drain.begun),
         };
         if over {

@@ -1,4 +1,4 @@
-//! A store's health report, from which the scheduler learns which regions serve.
+//! A store's health report, from which the scheduler learns which regions serve, and which replicas are current.
 //!
 //! Owner: the driver's reporting task. Invariant: a report only reads what the peers have published, so it wakes no
 //! hibernating region and is not blocked by a hung disk.
@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use proto::{
     extpb::DiskConditionExt,
-    healthpb::{self, StoreHealth},
+    healthpb::{self, ReplicaReport, StoreHealth},
 };
 use raft_core::Role;
 use storage::Engine;
 
-use super::disk::DiskCondition;
+use super::disk::{DiskCondition, DiskState};
 use crate::{batch::Router, region::has_quorum_without};
 
 /// Builds the reports of one store.
@@ -55,6 +55,20 @@ impl HealthReporter {
             report.serving_regions.push(id);
             if disks.is_any_short() && disks.check_write(region, &leader.peer, true).is_err() {
                 report.read_only_regions.push(id);
+            }
+        }
+        report
+    }
+
+    /// The current voters of the regions that `health`, the latest report, confirms as serving.
+    pub fn replicas<E: Engine>(&self, router: &Router<E>, health: &StoreHealth) -> ReplicaReport {
+        let mut report = ReplicaReport::default();
+        (report.store_id, report.lacks_space) = (self.store_id, router.disk().state() != DiskState::Normal);
+        let (unheard, published) = (router.unheard_stores(), router.meta().ext.current_voters.lock());
+        for region_id in &health.serving_regions {
+            // An idle leader does not notice that a follower has stopped.
+            for store_id in published.get(region_id).into_iter().flatten().filter(|id| !unheard.contains(id)) {
+                report.current.entry(*store_id).or_default().ids.push(*region_id);
             }
         }
         report

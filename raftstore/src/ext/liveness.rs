@@ -22,7 +22,7 @@ use proto::{
 use storage::Engine;
 
 use super::{
-    disk::{DiskState, LatencyReport},
+    disk::{DiskMonitor, DiskState, LatencyReport},
     partition::contact::Contact,
 };
 use crate::{batch::Router, config::Config, message::PeerMessage, meta::SharedMeta};
@@ -139,17 +139,18 @@ impl Neighbours {
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();
         let others = others.into_iter().filter(|to| **to != self.store_id && now.is_multiple_of(pause(to)));
-        others.map(|to| self.ping(*to, now, router.disk().state(), router.disk_monitor().report())).collect()
+        others.map(|to| self.ping(*to, now, router.disk().state(), router.disk_monitor())).collect()
     }
 
-    fn ping(&self, to: u64, count: u64, disk: DiskState, latency: LatencyReport) -> RaftMessage {
+    fn ping(&self, to: u64, count: u64, disk: DiskState, monitor: &DiskMonitor) -> RaftMessage {
         let peer = |store_id| Some(Peer { store_id, ..Default::default() });
         let extra_msg =
             Some(ExtraMessage { r#type: ExtraMessageType::MsgStoreAlive as i32, index: count, ..Default::default() });
         let mut envelope = Envelope::default();
         envelope.contact = self.living.contact(self.store_id) as u32;
         envelope.disk = disk as u32;
-        latency.write_to(&mut envelope);
+        envelope.log_sync_ticks = monitor.log_sync_ticks();
+        monitor.report().write_to(&mut envelope);
         let extra_ctx = envelope.to_bytes();
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
@@ -171,6 +172,7 @@ impl Neighbours {
             router.meta().ext.disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
             self.set_contact(store_id, Contact::from_wire(envelope.contact), router);
             router.disk_monitor().record(store_id, Some(LatencyReport::from(&envelope)));
+            router.meta().ext.catch_up.record_sync_ticks(store_id, envelope.log_sync_ticks);
         }
     }
 }

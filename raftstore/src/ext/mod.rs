@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `catch_up` | Paces entries and snapshots for lagging followers |
 //! | [`consistency`] | Compares the data of a region's replicas at one applied index |
+//! | `current_voters` | Tracks which voters keep up with their leader |
 //! | `data_events` | Emits events for a region's writes, on which change feeds build |
 //! | [`disk`] | Limits writes to full disks, and moves leadership away from slow ones |
 //! | `drain` | Transfers leadership before a shutdown, or away from a corrupted replica |
@@ -16,6 +17,7 @@
 //! | [`health`] | Reports which regions serve |
 //! | `hibernate` | Stops the ticks and heartbeats of idle regions |
 //! | [`keyspace`] | Assigns a region to a keyspace |
+//! | `leadership` | Chooses a leader's successor, whatever the reason for the transfer |
 //! | [`lease`] | Serves reads without a quorum, under a leader lease |
 //! | [`liveness`] | Tracks which other stores are alive |
 //! | `memory` | Bounds the memory of writes and log entries for the whole store |
@@ -32,6 +34,7 @@
 
 pub mod catch_up;
 pub mod consistency;
+mod current_voters;
 mod data_events;
 pub mod disk;
 mod drain;
@@ -43,6 +46,7 @@ pub mod health;
 mod hibernate;
 pub(crate) mod hooks;
 pub mod keyspace;
+mod leadership;
 pub mod lease;
 pub mod liveness;
 pub(crate) mod memory;

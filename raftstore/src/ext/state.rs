@@ -46,8 +46,8 @@ pub(crate) struct Extensions {
     /// Whether exact splits were allowed when the last scan began.
     pub(super) scan_began_exact: bool,
     pub(super) drain: Drain,
-    /// The earliest tick for the next transfer that a partition or a slow disk calls for.
-    pub(super) next_escape: u64,
+    pub(super) transfers: super::leadership::Attempts,
+    pub(super) current_voters: super::current_voters::CurrentVoters,
     pub(super) redirects: Redirects,
     /// While a replica is full: for how many ticks each follower has not responded.
     pub(super) silent_ticks: Vec<(u64, u64)>,
@@ -132,6 +132,7 @@ pub(crate) struct SharedExtensions {
     /// The stores that share a region with this one and send no pings.
     pub(super) unheard_stores: Mutex<Vec<u64>>,
     pub(super) last_tick: LastTick,
+    pub(super) current_voters: super::current_voters::PublishedVoters,
     pub(super) memory: super::memory::Quotas,
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,

@@ -1,4 +1,4 @@
-//! A store's health report confirms only the regions that serve.
+//! A store's health report confirms only the regions that serve, and only the voters that keep up.
 
 use proto::eraftpb::MessageType;
 use raftstore::{Config, Router, ext::health::HealthReporter, store::Layout};
@@ -65,4 +65,39 @@ fn a_store_that_does_not_tick_confirms_nothing() {
         cluster.tick(ticks);
         assert_eq!(reporter.report(&router).serving_regions.is_empty(), ticks == 0);
     }
+}
+
+/// The stores of the first region's current voters, according to its leader.
+fn current_voters(cluster: &Cluster, leader: u64, router: &Router<MemEngine>) -> Vec<u64> {
+    let mut reporter = HealthReporter::new(leader);
+    let health = reporter.report(router);
+    let current = reporter.replicas(router, &health).current.into_iter();
+    current.filter(|(_, regions)| regions.ids.contains(&cluster.regions[0].id)).map(|(store, _)| store).collect()
+}
+
+#[test]
+fn a_follower_that_responds_but_gets_no_entries_is_not_current() {
+    let (mut cluster, leader, router) = cluster();
+    let lagging = leader % 3 + 1;
+    cluster.tick(100);
+    assert_eq!(current_voters(&cluster, leader, &router), [1, 2, 3]);
+    cluster.lost = Box::new(move |it| {
+        it.to_peer.unwrap().store_id == lagging && it.message.as_ref().is_some_and(|inner| !inner.entries.is_empty())
+    });
+    cluster.must_put("a", "1");
+    cluster.tick(61);
+    assert_eq!(current_voters(&cluster, leader, &router), Vec::from_iter((1..=3).filter(|it| *it != lagging)));
+    cluster.lost = Box::new(|_| false);
+    cluster.tick(100);
+    assert_eq!(current_voters(&cluster, leader, &router), [1, 2, 3]);
+}
+
+#[test]
+fn a_hibernating_leader_counts_no_follower_that_has_stopped() {
+    let (mut cluster, leader, router) = cluster();
+    cluster.tick(400);
+    cluster.crash(leader % 3 + 1, 0);
+    cluster.tick(50);
+    assert!(router.statuses()[0].asleep);
+    assert_eq!(current_voters(&cluster, leader, &router).len(), 2);
 }

@@ -1,5 +1,9 @@
 //! Leadership under partial partitions: stores that cannot reach the scheduler, and leaders that clients cannot reach.
 
+use proto::{
+    eraftpb::ConfChangeType,
+    raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest},
+};
 use raftstore::{Refusal, peer::PeerStatus, store::Layout};
 
 use crate::{common::Cluster, transfer::transfer_to};
@@ -109,4 +113,46 @@ fn a_follower_takes_over_only_from_a_leader_that_no_client_reaches() {
     keep_reading(&mut cluster, &[follower]);
     assert_eq!(cluster.leader(), Some(follower));
     assert!(matches!(request_transfer(&mut cluster, leader), Err(Refusal::ServerIsBusy { .. })));
+}
+
+#[test]
+fn every_reason_for_a_transfer_prefers_a_store_with_disk_space() {
+    for reason in ["shutdown", "removal", "cut off", "unreachable", "request"] {
+        for position in 0..2 {
+            let (mut cluster, leader, followers) = cluster();
+            let (full, healthy, region) = (followers[position], followers[1 - position], cluster.regions[0].id);
+            let router = |cluster: &mut Cluster, store| cluster.store(store).parts.as_ref().unwrap().router.clone();
+            router(&mut cluster, full).disk().report(128 << 20, 256 << 20);
+            // The second time, the healthy store has been a successor before.
+            for _ in 0..2 {
+                cluster.tick(FIVE_SECONDS);
+                match reason {
+                    "shutdown" => router(&mut cluster, leader).hand_over(region, Box::new(|| ())),
+                    "removal" => {
+                        let header = cluster.header(leader);
+                        let change_type = ConfChangeType::RemoveNode as i32;
+                        let change_peer = Some(ChangePeerRequest { change_type, peer: Some(header.peer) });
+                        let cmd_type = AdminCmdType::ChangePeer as i32;
+                        let _response =
+                            cluster.admin(header, AdminRequest { cmd_type, change_peer, ..Default::default() });
+                    }
+                    "cut off" => connect(&cluster, &followers),
+                    "unreachable" => keep_reading(&mut cluster, &followers),
+                    _ => {
+                        let rejection = request_transfer(&mut cluster, full).unwrap_err().to_string();
+                        assert!(rejection.contains("short of space"), "{rejection}");
+                        request_transfer(&mut cluster, healthy).unwrap();
+                    }
+                }
+                cluster.tick(FIVE_SECONDS);
+                assert_eq!(cluster.leader(), Some(healthy), "{reason}");
+                if reason == "unreachable" {
+                    break; // The old leader is avoided for a minute.
+                }
+                connect(&cluster, &[1, 2, 3]);
+                cluster.tick(FIVE_SECONDS);
+                request_transfer(&mut cluster, leader).unwrap();
+            }
+        }
+    }
 }

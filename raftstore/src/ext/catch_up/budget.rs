@@ -51,6 +51,13 @@ impl Budgets {
         });
     }
 
+    /// Records how long the syncs of another store's log take.
+    pub(crate) fn record_sync_ticks(&self, store_id: u64, ticks: u32) {
+        if let Some(budget) = lock(&self.by_store).get(&store_id) {
+            budget.state().window.sync_ticks = ticks.into();
+        }
+    }
+
     /// The stores whose voters have lately needed bulk data from this one.
     pub(crate) fn lagging_stores(&self) -> Vec<u64> {
         lock(&self.by_store).iter().filter(|(_, budget)| budget.state().lagging_ticks > 0).map(|(id, _)| *id).collect()

@@ -22,7 +22,7 @@ use storage::Engine;
 
 use super::{
     budget::{Budget, Charge, Priority, Request, Resource, lock},
-    window::MIN_PATIENCE,
+    window::{Flight, MIN_PATIENCE},
 };
 use crate::{error::Result, peer::Peer};
 
@@ -35,6 +35,8 @@ pub(crate) struct Followers {
     /// The term and region for which `list` was made.
     of: Option<(u64, Arc<Region>)>,
     pub(super) list: Vec<Follower>,
+    /// The log's size in the last round.
+    log_bytes: u64,
 }
 
 impl Followers {
@@ -46,8 +48,7 @@ impl Followers {
 /// Old entries in flight.
 struct Batch {
     last_index: u64,
-    bytes: u64,
-    sent_at: u64,
+    flight: Flight,
 }
 
 /// What a leader tracks of one follower. Times are the peer's ticks.
@@ -106,7 +107,7 @@ impl Follower {
         }
         for batch in self.batches.drain(..self.batches.partition_point(|batch| batch.last_index <= progress.matched)) {
             let in_flight = self.budget.used(Resource::OldEntries);
-            self.budget.state().window.on_acknowledged(batch.bytes, now - batch.sent_at, in_flight);
+            self.budget.state().window.on_acknowledged(batch.flight, now, in_flight);
         }
         if progress.inflights.is_empty() {
             self.batches = VecDeque::new();
@@ -128,7 +129,7 @@ impl Follower {
     fn charge(&mut self, progress: Option<&Progress>, now: u64) {
         let progress = progress.filter(|_| !self.is_stalled(now));
         self.entries.set(progress.map_or(0, |progress| progress.inflights.bytes()));
-        self.old_entries.set(progress.map_or(0, |_| self.batches.iter().map(|batch| batch.bytes).sum()));
+        self.old_entries.set(progress.map_or(0, |_| self.batches.iter().map(|batch| batch.flight.bytes).sum()));
     }
 }
 
@@ -141,8 +142,13 @@ impl<E: Engine> Peer<E> {
         }
         self.update_paced_followers();
         let (mut followers, now) = (std::mem::take(&mut self.ext.followers.list), self.ticks.now());
+        let log_bytes = self.node.store().log_bytes();
+        let appended = log_bytes.saturating_sub(std::mem::replace(&mut self.ext.followers.log_bytes, log_bytes));
         for follower in &mut followers {
             let Some(progress) = self.node.raft.tracker().get(follower.id) else { continue };
+            if appended > 0 && follower.request.as_ref().is_some_and(|request| request.priority != Priority::Current) {
+                follower.budget.state().window.appended += appended;
+            }
             follower.observe(progress, now);
             if self.has_no_backlog(progress) {
                 (follower.sent_bytes, follower.sent_entries, follower.has_skipped_log) = (0, 0, false);
@@ -165,7 +171,7 @@ impl<E: Engine> Peer<E> {
     }
 
     fn update_paced_followers(&mut self) {
-        let (Followers { of, list }, term) = (&mut self.ext.followers, self.node.raft.term());
+        let (Followers { of, list, .. }, term) = (&mut self.ext.followers, self.node.raft.term());
         if of.as_ref().is_some_and(|of| of.0 == term && Arc::ptr_eq(&of.1, &self.region)) {
             return;
         }
@@ -222,7 +228,8 @@ impl<E: Engine> Peer<E> {
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
         } else if first_index <= self.node.raft.committed() {
             self.node.store().catch_up_terms.remember(&last);
-            follower.batches.push_back(Batch { last_index: last.index, bytes, sent_at: self.ticks.now() });
+            let flight = follower.budget.state().window.on_sent(bytes, self.ticks.now());
+            follower.batches.push_back(Batch { last_index: last.index, flight });
             follower.sent_bytes += bytes;
             follower.sent_entries += last.index + 1 - first_index;
         }

@@ -60,11 +60,14 @@ impl StoreMachine {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Whether a member's store is catching up, in this region or in others. A silent store cannot say so, and counts too.
+    /// Whether a member's store is catching up, in this region or in others.
     pub(in crate::ext) fn is_on_lagging_store(&self, peer_id: u64) -> bool {
         let member = self.region.peers.iter().find(|peer| peer.id == peer_id);
-        let is_paced = self.context.meta.ext.catch_up.reader.get().is_some();
-        is_paced && !self.is_on_live_store(peer_id)
-            || member.is_some_and(|peer| lock(&self.context.meta.ext.catching_up.0).contains_key(&peer.store_id))
+        member.is_some_and(|peer| lock(&self.context.meta.ext.catching_up.0).contains_key(&peer.store_id))
+    }
+
+    /// Whether a member's store may be catching up without being able to say so.
+    pub(in crate::ext) fn is_on_silent_store(&self, peer_id: u64) -> bool {
+        self.context.meta.ext.catch_up.reader.get().is_some() && !self.is_on_live_store(peer_id)
     }
 }

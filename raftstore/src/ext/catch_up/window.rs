@@ -1,10 +1,16 @@
 //! Sizes the window of old entries in flight to one store, so that they fill the link but no queue before it.
 //!
-//! The window grows while batches are acknowledged about as fast as the fastest recent one, and shrinks otherwise.
+//! The window grows while batches are acknowledged about as fast as the fastest recent one, and shrinks otherwise. But
+//! syncs and links also vary by themselves, whatever the window's size. So it tolerates the delay that the
+//! destination's syncs explain, and it stays ahead of the writes that add to the backlog.
+//!
 //! Owner: the destination's budget. Times are in ticks.
 
 /// The queueing delay that bulk data may cause.
 const TARGET_DELAY: u64 = 2;
+/// The most that syncs, or the backlog's growth, may add to it. A saturated disk or link would otherwise justify an
+/// ever larger window.
+const MAX_EXTRA_DELAY: u64 = 20;
 /// The shortest period for which round trips are remembered.
 const MIN_PERIOD: u64 = 200;
 /// The bounds of the wait for an acknowledgement.
@@ -20,27 +26,52 @@ pub(super) struct Window {
     fastest: [u64; 2],
     slowest: [u64; 2],
     period_ticks: u64,
+    /// How long the destination's syncs take, by its own report.
+    pub(super) sync_ticks: u64,
+    /// The bytes of all entries that were appended while the destination's replica lagged.
+    pub(super) appended: u64,
+}
+
+/// A batch in flight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flight {
+    pub(super) bytes: u64,
+    sent_at: u64,
+    /// [`Window::appended`] at that time.
+    appended: u64,
 }
 
 impl Window {
     /// A window within a budget of `limit` bytes.
     pub(super) fn new(limit: u64) -> Self {
         let (min_bytes, max_bytes) = (limit.div_ceil(128), limit.div_ceil(2));
-        Self { bytes: min_bytes, min_bytes, max_bytes, fastest: [u64::MAX; 2], slowest: [0; 2], period_ticks: 0 }
+        let (fastest, slowest) = ([u64::MAX; 2], [0; 2]);
+        Self { bytes: min_bytes, min_bytes, max_bytes, fastest, slowest, period_ticks: 0, sync_ticks: 0, appended: 0 }
+    }
+
+    pub(super) fn on_sent(&self, bytes: u64, now: u64) -> Flight {
+        Flight { bytes, sent_at: now, appended: self.appended }
     }
 
     /// A batch was acknowledged, with `in_flight` bytes in the window.
-    pub(super) fn on_acknowledged(&mut self, batch_bytes: u64, round_trip: u64, in_flight: u64) {
+    pub(super) fn on_acknowledged(&mut self, batch: Flight, now: u64, in_flight: u64) {
+        let round_trip = now - batch.sent_at;
         self.fastest[0] = self.fastest[0].min(round_trip);
         let base = self.fastest[0].min(self.fastest[1]);
-        let (delay, step) = (round_trip.saturating_sub(base + base / 8), batch_bytes.min(self.bytes));
+        // A batch that arrives during a sync waits for that one, and then for its own.
+        let syncs = 2 * self.sync_ticks;
+        let delay = round_trip.saturating_sub(base + base / 8 + syncs.min(MAX_EXTRA_DELAY));
+        let step = batch.bytes.min(self.bytes);
         let bytes = match delay {
             _ if delay > TARGET_DELAY => self.bytes - step / 2,
             _ if in_flight < self.bytes / 2 => self.bytes,
             TARGET_DELAY => self.bytes + step / 8,
             _ => self.bytes + step,
         };
-        self.bytes = bytes.clamp(self.min_bytes, self.max_bytes);
+        // Each round trip must carry more than the backlog grows in it.
+        let growth = (self.appended - batch.appended) / round_trip.max(1);
+        let needed = growth * round_trip.min(2 * base + syncs + MAX_EXTRA_DELAY);
+        self.bytes = bytes.max(needed + needed / 2).clamp(self.min_bytes, self.max_bytes);
     }
 
     /// A follower acknowledged entries of any kind after this long.
@@ -81,16 +112,14 @@ mod tests {
                 if now % 50 == 0 {
                     window.tick();
                 }
-                for (_, sent, bytes) in
-                    batches.drain(..batches.partition_point(|batch: &(u64, u64, u64)| batch.0 <= now))
-                {
-                    window.on_acknowledged(bytes, now / 50 - sent / 50, *in_flight);
-                    *in_flight -= bytes;
+                for (_, batch) in batches.drain(..batches.partition_point(|batch: &(u64, Flight)| batch.0 <= now)) {
+                    window.on_acknowledged(batch, now / 50, *in_flight);
+                    *in_flight -= batch.bytes;
                 }
                 while *in_flight < window.bytes {
                     let bytes = (window.bytes / 4).min(1 << 20);
                     free_at_us = free_at_us.max(now * 1000) + bytes * 1_000_000 / (mib_per_second << 20);
-                    batches.push_back((free_at_us / 1000 + latency_ms(now), now, bytes));
+                    batches.push_back((free_at_us / 1000 + latency_ms(now), window.on_sent(bytes, now / 50)));
                     *in_flight += bytes;
                 }
             }

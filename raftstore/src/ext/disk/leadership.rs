@@ -15,7 +15,11 @@ use storage::Engine;
 
 use super::{DiskCondition, DiskMonitor};
 use crate::{
-    ext::recovery::corruption::LOW_PRIORITY, message::Waiting, peer::Peer, refusal::Refusal, region::has_quorum_without,
+    ext::{leadership::Reason, recovery::corruption::LOW_PRIORITY},
+    message::Waiting,
+    peer::Peer,
+    refusal::Refusal,
+    region::has_quorum_without,
 };
 
 /// How many `Ready`s a follower queues for a hung disk.
@@ -63,15 +67,9 @@ impl<E: Engine> Peer<E> {
         } else {
             0
         });
-        let mut targets = self.faster_voters();
-        // A slow leader serves more than a partitioned or full one, which would not keep the leadership either.
-        let disks = &self.context.meta.ext.disks;
-        let serves = |peer: &metapb::Peer| self.check_reachable(peer.id).is_ok() && disks.has_space_on(peer.store_id);
-        if condition != DiskCondition::Hung || targets.iter().any(|peer| serves(peer) && !self.was_tried(peer.id)) {
-            targets.retain(serves);
-        }
-        if let Some(to) = self.most_responsive(targets.iter()) {
-            self.escape_to(to, "this store's disk is slow or hung");
+        let faster = self.faster_voters();
+        if !faster.is_empty() {
+            self.escape_fault(Reason::SlowDisk(&faster));
         }
         if condition == DiskCondition::Hung && !self.is_leader() {
             // These clients would wait until the disk returns.
@@ -109,14 +107,5 @@ impl<E: Engine> Peer<E> {
     pub(in crate::ext) fn drops_while_paused(&self, message: &Message) -> bool {
         self.is_paused_by_disk()
             && (message.msg_type() != MessageType::MsgHeartbeat || message.term <= self.leadership.term)
-    }
-
-    /// Rejects a requested transfer to a worse disk. The scheduler learns of it later than this store does.
-    pub(in crate::ext) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
-        if self.disk_condition_of(target) <= self.disk_monitor().condition() {
-            return Ok(());
-        }
-        let reason = format!("region {}: peer {target} cannot lead yet: its disk is slow or hung", self.region.id);
-        Err(Refusal::ServerIsBusy { reason })
     }
 }

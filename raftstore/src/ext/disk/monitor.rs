@@ -30,6 +30,8 @@ const PROBE_TICKS: u64 = 7;
 const IDLE_PROBE_TICKS: u64 = 97;
 /// Shorter waits for the KV engine are ignored: they include CPU time and ordinary write stalls.
 const MIN_KV_WAIT: u32 = 20;
+/// A sync time counts as recurring if two periods of this length in a row have had it.
+const SYNC_PERIOD_TICKS: u64 = 40;
 
 /// Makes an idle apply worker write. It has its own queue, because the type of the task queue is released.
 pub(crate) struct Probe;
@@ -47,6 +49,8 @@ pub struct DiskMonitor {
 struct State {
     ticks: u64,
     log_wait: u32,
+    /// The longest `log_wait` of this period and of the two before it.
+    longest_log_waits: [u32; 3],
     /// The gauge, the probe queue and the last sample of each apply worker.
     apply: Vec<(Arc<Gauge>, Sender<Probe>, u32)>,
     readers: Vec<ReaderGauge>,
@@ -120,6 +124,11 @@ impl DiskMonitor {
         state.readers.iter_mut().for_each(ReaderGauge::sample);
         let (log_wait, wait, known) = (state.log_wait, state.wait(), state.detector.successors().to_vec());
         state.detector.tick(log_wait, wait);
+        let [current, last, earlier] = state.longest_log_waits;
+        state.longest_log_waits = match state.ticks.is_multiple_of(SYNC_PERIOD_TICKS) {
+            true => [log_wait, current, last],
+            false => [current.max(log_wait), last, earlier],
+        };
         state.may_probe = may_probe;
         let has_new_successor = state.detector.successors().iter().any(|store_id| !known.contains(store_id));
         let (condition, engine) = (state.detector.report().condition, if log_wait == wait { "raft" } else { "kv" });
@@ -155,6 +164,12 @@ impl DiskMonitor {
             report.ticks = 0; // an unused disk only seems fast
         }
         report
+    }
+
+    /// The whole ticks that syncs of the log keep taking. Any sync that runs at a tick yields a sample of 1.
+    pub(crate) fn log_sync_ticks(&self) -> u32 {
+        let [current, last, earlier] = self.lock().longest_log_waits;
+        last.min(current.max(earlier)).saturating_sub(1)
     }
 
     /// Records another store's report, or with `None` that it is no longer heard.

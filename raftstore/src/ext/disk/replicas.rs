@@ -40,11 +40,6 @@ impl Disks {
         self.is_other_short.store(others.values().any(|state| *state != DiskState::Normal), Ordering::Relaxed);
     }
 
-    /// Whether another store would accept all writes as a leader.
-    pub(crate) fn has_space_on(&self, store_id: u64) -> bool {
-        self.others().get(&store_id).is_none_or(|state| *state == DiskState::Normal)
-    }
-
     /// Records the followers that cannot help a region's quorum.
     pub(crate) fn set_silent(&self, region_id: u64, peer_ids: Vec<u64>) {
         match peer_ids.is_empty() {
@@ -99,7 +94,8 @@ impl Disks {
         region.peers.iter().filter(|peer| self.state_of(peer) >= Some(state)).map(|peer| peer.store_id).collect()
     }
 
-    fn state_of(&self, peer: &Peer) -> Option<DiskState> {
+    /// The state of another store, if it is heard.
+    pub(crate) fn state_of(&self, peer: &Peer) -> Option<DiskState> {
         self.others().get(&peer.store_id).copied()
     }
 

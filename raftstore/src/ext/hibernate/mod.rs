@@ -178,6 +178,7 @@ impl<E: Engine> Peer<E> {
         self.ext.hibernation.agreed = Vec::new();
         debug!(self.logger, "hibernating"; "is_leader" => self.is_leader());
         self.context.metrics.peers_fallen_asleep.inc();
+        self.finalize_current_voters();
         let applied = self.applied_index();
         // The entry cache evicts only at the second idle tick.
         for _ in 0..2 {
@@ -205,7 +206,8 @@ impl<E: Engine> Peer<E> {
             are_locks_logged: _,
             hibernation: _,
             scan_began_exact: _,
-            next_escape: _,
+            transfers: _,
+            current_voters: _,
             silent_ticks: _,
             losses: _,
             memory: _,

@@ -5,7 +5,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
-use std::{cmp::Reverse, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use proto::{
     eraftpb::Entry,
@@ -22,8 +22,8 @@ use crate::{
     error::Result,
     ext::{
         consistency::is_marker,
-        disk::DiskCondition,
         keyspace,
+        leadership::Reason,
         merge::{self, Step},
     },
     membership::{self, changes_of},
@@ -216,7 +216,7 @@ pub(crate) fn exempts_conf_change<E: Engine>(peer: &Peer<E>, request: &AdminRequ
 
 /// Checks the target of a requested leader transfer.
 pub(crate) fn check_transfer<E: Engine>(peer: &Peer<E>, target: u64) -> Result<(), Refusal> {
-    peer.check_reachable(target).and_then(|()| peer.check_disk_of(target))
+    peer.check_requested_successor(target)
 }
 
 /// The leader is about to start a transfer.
@@ -224,8 +224,7 @@ pub(crate) fn before_transfer<E: Engine>(peer: &mut Peer<E>) {
     peer.log_locks();
 }
 
-/// Ranks a transfer's possible target: whether it is still untried, and the health of its store. Higher is better.
-pub(crate) fn successor_rank<E: Engine>(peer: &Peer<E>, id: u64) -> (bool, (bool, Reverse<DiskCondition>, bool)) {
-    let disk = Reverse(peer.disk_condition_of(id));
-    (!peer.was_tried(id), (!peer.is_on_cut_off_store(id), disk, !peer.is_on_lagging_store(id)))
+/// The voter that should take over from a leader that has no vote in `next`.
+pub(crate) fn successor_in<E: Engine>(peer: &Peer<E>, next: &proto::metapb::Region) -> Option<u64> {
+    peer.choose_successor_for(Reason::ConfChange(next))
 }

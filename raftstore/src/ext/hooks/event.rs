@@ -110,4 +110,5 @@ pub(crate) fn on_stop<E: Engine>(peer: &mut Peer<E>) {
     peer.ext.drain = Default::default();
     drop(std::mem::take(&mut peer.ext.memory));
     std::mem::take(&mut peer.ext.followers);
+    peer.withdraw_current_voters();
 }

@@ -25,7 +25,7 @@ mod worker;
 
 pub(crate) use admin::{
     apply_admin, before_propose_admin, before_transfer, check_admin, check_transfer, command_of, epoch_rule,
-    exempts_conf_change, is_complete, successor_rank,
+    exempts_conf_change, is_complete, successor_in,
 };
 pub(crate) use event::{
     after_applied, before_applied, before_event, before_region_map_update, intercept_removal, on_applied, on_event,

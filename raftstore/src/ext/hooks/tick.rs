@@ -62,6 +62,7 @@ pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
 /// regions were all woken.
 pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
     peer.measure_for_catch_up(effects);
+    peer.track_current_voters();
     peer.maybe_hibernate(missed, effects);
 }
 

@@ -10,7 +10,10 @@
 use proto::{metapb, raft_serverpb::ExtraMessageType};
 use storage::Engine;
 
-use crate::peer::{Effects, Peer};
+use crate::{
+    ext::leadership::Reason,
+    peer::{Effects, Peer},
+};
 
 /// From a follower to the leader, with its term: the follower has redirected a client.
 const REDIRECT_REPORT: ExtraMessageType = ExtraMessageType::MsgRegionWakeUp;
@@ -29,8 +32,10 @@ const MAX_GAP_TICKS: u64 = 120;
 const AVOID_TICKS: u64 = 1200;
 
 /// The reports that a leader has received since its last client request.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct Reports {
+    /// The peers that have sent them.
+    senders: Vec<u64>,
     count: u32,
     first_tick: u64,
     last_tick: u64,
@@ -64,7 +69,7 @@ impl<E: Engine> Peer<E> {
     /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at
     /// every tick.
     pub(in crate::ext) fn expire_redirects(&mut self) {
-        let Some(reports) = self.ext.redirects.reports else { return };
+        let Some(reports) = &self.ext.redirects.reports else { return };
         if !self.is_leader() || self.ext.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {
             self.ext.redirects.reports = None;
         }
@@ -88,11 +93,18 @@ impl<E: Engine> Peer<E> {
     /// A follower has redirected a client to this leader.
     pub(in crate::ext) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
         let now = self.ticks.now();
-        let reports = self.ext.redirects.reports.get_or_insert(Reports { count: 0, first_tick: now, last_tick: now });
+        let reports = self.ext.redirects.reports.get_or_insert(Reports { first_tick: now, ..Reports::default() });
         (reports.count, reports.last_tick) = (reports.count.saturating_add(1), now);
-        let is_unreachable = reports.count >= UNREACHABLE_REPORTS && now - reports.first_tick >= UNREACHABLE_TICKS;
-        if is_unreachable && self.escape_to(from.id, "clients reach a follower but not this store") {
-            effects.messages.push(self.extra_message(from, LEADER_UNREACHABLE, self.leadership.term));
+        if !reports.senders.contains(&from.id) && self.region.peers.iter().any(|peer| peer.id == from.id) {
+            reports.senders.push(from.id);
+        }
+        if reports.count < UNREACHABLE_REPORTS || now - reports.first_tick < UNREACHABLE_TICKS {
+            return;
+        }
+        let reached = reports.senders.clone();
+        let successor = self.escape_fault(Reason::Unreachable(&reached));
+        if let Some(to) = self.region.peers.iter().find(|peer| Some(peer.id) == successor) {
+            effects.messages.push(self.extra_message(*to, LEADER_UNREACHABLE, self.leadership.term));
         }
     }
 

@@ -15,7 +15,7 @@ use proto::{
     metapb::{PeerRole, Region},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerV2Request},
 };
-use raft_core::{membership::Configuration, progress::ProgressState};
+use raft_core::membership::Configuration;
 use slog::debug;
 use storage::Engine;
 
@@ -64,14 +64,7 @@ impl<E: Engine> Peer<E> {
     /// order, a peer that was not just tried, is being replicated to, is on the healthiest store, and has the longest
     /// log.
     pub(crate) fn best_successor(&self, next: &Region) -> Option<u64> {
-        let voters = conf_state(next).voters;
-        let now = self.node.raft.tracker().voters();
-        let others = voters.into_iter().filter(|id| *id != self.peer.id && now.contains(*id));
-        others.max_by_key(|id| {
-            let progress = self.node.raft.tracker().get(*id);
-            let (is_untried, health) = hooks::successor_rank(self, *id);
-            (is_untried, progress.map(|known| (known.state == ProgressState::Replicate, health, known.matched)))
-        })
+        hooks::successor_in(self, next)
     }
 
     /// Makes a leader propose to leave a joint configuration. Called after entries are applied and on every tick, so a
