@@ -1,5 +1,7 @@
 //! The hooks of a scheduler without extensions, as the lab's partial handouts have it. None has any effect.
 
+use std::collections::BTreeMap;
+
 use proto::operatorpb::Schedule;
 use proto::pdpb::RegionHeartbeatResponse;
 use storage::Engine;
@@ -80,7 +82,7 @@ pub(crate) fn before_round<E: Engine>(_: &mut Cluster<E>, _: u64) -> Vec<Decisio
     Vec::new()
 }
 
-pub(crate) fn after_round<E: Engine>(_: &mut Cluster<E>, _: &[u64]) {}
+pub(crate) fn after_round<E: Engine>(_: &mut Cluster<E>, _: &[Decision], _: &[u64]) {}
 
 pub(crate) fn before_repair(_: &View<'_>, _: &RegionInfo) -> Option<(OperatorKind, &'static str)> {
     None
@@ -96,4 +98,12 @@ pub(crate) fn is_changing(_: &Extensions, _: u64) -> bool {
 
 pub(crate) fn is_pinned(_: &Extensions, _: u64) -> bool {
     false
+}
+
+pub(crate) fn weight_paddings(_: &View<'_>) -> BTreeMap<u64, u64> {
+    BTreeMap::new()
+}
+
+pub(crate) fn may_split_hot(_: &View<'_>, _: &RegionInfo) -> bool {
+    true
 }

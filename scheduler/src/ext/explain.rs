@@ -6,9 +6,10 @@ use proto::metapb::Leadership;
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
+use super::relief;
 use crate::state::error::{counted, stores_text};
 use crate::state::placement::repair::{Obstacle, Verdict, check, state};
-use crate::state::placement::view::{Health, Store, View, weight};
+use crate::state::placement::view::{Health, View, weight};
 use crate::state::placement::{balance_leaders, balance_load, balance_regions};
 use crate::state::{Author, Cluster, Error, Operator, RegionInfo, Result, Step};
 
@@ -108,6 +109,10 @@ impl<E: Engine> Cluster<E> {
             let effect = if store.leader_veto.is_some() { ", so placement avoids it" } else { "" };
             let _ = write!(text, "; it {}{effect} (to change that: {remedy})", store.leadership_text());
         }
+        if let Some(reason) = relief::reason(&view, store) {
+            let off = if self.schedule.balance_regions { String::new() } else { switched_off("balance-regions") };
+            let _ = write!(text, ". It {reason}, so its replicas move to any store that can take them{off}");
+        }
         if let Some(waiting) = (!view.may_hold(store_id)).then(|| self.first_stuck(&view, store_id)).flatten() {
             let _ = write!(text, ". {waiting}");
         }
@@ -185,6 +190,12 @@ fn missing_stores(view: &View<'_>, region: &RegionInfo) -> String {
 /// Why its data stays where it is.
 fn explain_replicas(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     let here = region.meta.peers.iter().filter_map(|peer| view.store(peer.store_id));
+    if let Some((from, reason)) = here.clone().find_map(|store| Some((store, relief::reason(view, store)?))) {
+        return match relief::target(view, region, from) {
+            Some(to) => format!(". Store {} {reason}, so its replica should move to store {}{off}", from.id, to.id),
+            None => format!(". Store {} {reason}, but no other store can take its replica", from.id),
+        };
+    }
     let Some(fullest) = here.max_by_key(|store| store.weight) else { return String::new() };
     if let Some(to) = balance_regions::select_target(view, region, fullest) {
         return match view.has_surplus(fullest) {
@@ -211,12 +222,7 @@ fn explain_replicas(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
             to.id
         );
     }
-    let (Store { id, weight: full, .. }, weight) = (fullest, weight(region));
-    let (other, empty) = (to.id, to.weight);
-    format!(
-        ". Its replicas stay: store {id} holds {full} MiB, store {other} holds {empty} MiB, and the region's size is \
-         {weight} MiB"
-    )
+    format!(". Its replicas stay: {}, and the region's size is {} MiB", fullest.compare_data(to), weight(region))
 }
 
 /// Why its leader stays.
@@ -228,6 +234,10 @@ fn explain_leader(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
             Some(to) => {
                 format!(". It is hot ({traffic} keys/s): store {} has less load and should lead it", to.id)
             }
+            None if !view.ext.load_splits.may_split(view.regions, region) => format!(
+                ". It is hot ({traffic} keys/s), and its last split has not spread the load. If its keys ascend, \
+                 prefix them with a hash"
+            ),
             None => format!(". It is hot ({traffic} keys/s), but no leader transfer would even out the load now"),
         };
     }

@@ -2,10 +2,12 @@
 //!
 //! A new hook also needs its neutral version in `no_ext.rs`.
 
+use std::collections::BTreeMap;
+
 use proto::pdpb::RegionHeartbeatResponse;
 use storage::Engine;
 
-use super::{Extensions, majority_loss, scatter};
+use super::{Extensions, disk_shares, majority_loss, relief, scatter};
 use crate::state::placement::veto::Veto;
 use crate::state::placement::view::View;
 use crate::state::{Admission, Cluster, Decision, Error, Operator, OperatorKind, RegionInfo, Result, Step};
@@ -118,11 +120,13 @@ pub(crate) fn is_blocked(ext: &Extensions, region_id: u64, kind: OperatorKind) -
 /// A scheduling round begins. Returns the operators that this has started.
 pub(crate) fn before_round<E: Engine>(cluster: &mut Cluster<E>, now_ms: u64) -> Vec<Decision> {
     cluster.ext.scatter.expire(now_ms);
+    cluster.ext.load_splits.expire(now_ms);
     cluster.handle_stalls(now_ms)
 }
 
 /// A round has made its decisions. `finished` is the result of [`before_balance`].
-pub(crate) fn after_round<E: Engine>(cluster: &mut Cluster<E>, finished: &[u64]) {
+pub(crate) fn after_round<E: Engine>(cluster: &mut Cluster<E>, decisions: &[Decision], finished: &[u64]) {
+    cluster.ext.load_splits.record(&cluster.regions, decisions);
     cluster.ext.scatter.done(finished);
 }
 
@@ -136,6 +140,7 @@ pub(crate) fn before_repair(view: &View<'_>, region: &RegionInfo) -> Option<(Ope
 
 /// Adds decisions that rank between repair and balancing. Returns the regions that need no more of them.
 pub(crate) fn before_balance(view: &mut View<'_>, decisions: &mut Vec<Decision>) -> Vec<u64> {
+    relief::decide(view, decisions);
     scatter::decide(view, decisions)
 }
 
@@ -147,4 +152,14 @@ pub(crate) fn is_changing(ext: &Extensions, region_id: u64) -> bool {
 /// Whether balancing must leave a region where it is.
 pub(crate) fn is_pinned(ext: &Extensions, region_id: u64) -> bool {
     ext.scatter.has(region_id)
+}
+
+/// What to add to the weights of stores that should hold less than others, by store.
+pub(crate) fn weight_paddings(view: &View<'_>) -> BTreeMap<u64, u64> {
+    disk_shares::paddings(view)
+}
+
+/// Whether a split may spread the load of a hot region.
+pub(crate) fn may_split_hot(view: &View<'_>, region: &RegionInfo) -> bool {
+    view.ext.load_splits.may_split(view.regions, region)
 }

@@ -7,17 +7,20 @@
 //! |---|---|
 //! | `clocks` | the vote on the cluster time |
 //! | `corruption` | replaces corrupted replicas |
+//! | `disk_shares` | fills unequal disks in proportion |
 //! | `etcd` | the etcd-compatible API, a state machine of its own |
 //! | `explain` | explains placement, for `tinykv-ctl scheduler why` |
 //! | `external_ts` | the timestamp that replication tools keep |
 //! | `features` | the cluster format, and what it enables |
 //! | `gc` | GC safe points and barriers |
-//! | `health` | the cluster's problems |
+//! | `health` | the cluster's problems, and which stores can stop |
 //! | `keyspaces` | the keyspace registry |
 //! | `label_rules` | key ranges that get regions of their own |
+//! | `load_splits` | ends splits of hot regions that do not help |
 //! | `majority_loss` | repairs regions that have lost most voters |
 //! | `merge` | merges small regions |
 //! | `recovery` | rebuilds the state from the stores |
+//! | `relief` | moves replicas off full, slow and badly linked stores |
 //! | `scatter` | spreads a group of regions over all stores |
 //! | `slow_disks` | keeps leaders off slow disks |
 //! | `split_at` | splits at a client's keys |
@@ -25,6 +28,7 @@
 
 pub mod clocks;
 pub mod corruption;
+mod disk_shares;
 pub mod etcd;
 mod explain;
 mod external_ts;
@@ -34,9 +38,11 @@ pub mod health;
 pub(crate) mod hooks;
 pub mod keyspaces;
 pub mod label_rules;
+mod load_splits;
 mod majority_loss;
 pub mod merge;
 pub mod recovery;
+mod relief;
 mod scatter;
 mod slow_disks;
 pub mod split_at;
@@ -58,6 +64,8 @@ pub(crate) struct Extensions {
     scatter: scatter::Scatter,
     stalls: stalls::Stalls,
     merges: merge::Merges,
+    fault_times: relief::FaultTimes,
+    load_splits: load_splits::LoadSplits,
 }
 
 impl Extensions {
@@ -72,6 +80,8 @@ impl Extensions {
             scatter: scatter::Scatter::default(),
             stalls: stalls::Stalls::default(),
             merges: merge::Merges::load(records, schedule)?,
+            fault_times: relief::FaultTimes::default(),
+            load_splits: load_splits::LoadSplits::default(),
         })
     }
 }

@@ -29,7 +29,9 @@ pub(crate) mod engine;
 mod joining;
 mod log;
 mod member;
-mod reach;
+pub(crate) mod reach;
+#[cfg(any(feature = "shell", test))]
+mod redundancy;
 pub(crate) mod settings;
 pub(crate) mod status;
 #[cfg(any(feature = "shell", test))]

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// How long a store's ping counts. Stores ping twice a second.
 const PING_MS: u64 = 2_000;
 /// How long a follower's report counts. It arrives with every heartbeat.
-const REPORT_MS: u64 = 500;
+pub(crate) const REPORT_MS: u64 = 500;
 /// How long a follower must stay ahead. When a store starts or stops, the counts of the members differ for a moment.
 const AHEAD_MS: u64 = 2_000;
 /// How long a member is passed over after a transfer to it failed. Each attempt interrupts the service.

@@ -57,7 +57,7 @@ impl Lane {
             | (_, "GetMembers" | "GetClusterInfo" | "GetTime" | "LeaseKeepAlive") => Self::Liveness,
             ("etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => Self::Etcd,
             (_, "Tso") => Self::Timestamps,
-            (_, "GetHealth") => Self::Health,
+            (_, "GetHealth" | "CanStop" | "CheckReady") => Self::Health,
             ("healthpb.Health" | "healthpb.Clocks", _) => Self::Reports,
             (_, "UpdateServiceGCSafePoint" | "UpdateServiceSafePointV2" | "SetGCBarrier" | "SetGlobalGCBarrier") => Self::Holds,
             (_, "ScanRegions" | "BatchScanRegions") => Self::RegionScans,

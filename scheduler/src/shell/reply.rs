@@ -76,4 +76,4 @@ replies!(
 );
 
 replies!(featurepb: FeaturesResponse);
-replies!(healthpb: CompareClocksResponse, GetHealthResponse, ReportHealthResponse);
+replies!(healthpb: CompareClocksResponse, GetHealthResponse, RedundancyResponse, ReportHealthResponse);

@@ -36,7 +36,7 @@ pub struct StoreInfo {
     /// When the last heartbeat came, in milliseconds since 1970.
     pub last_heartbeat_ms: Option<u64>,
     /// Its last heartbeat said so, or it has restarted since.
-    pub(super) is_catching_up: bool,
+    pub(crate) is_catching_up: bool,
     /// It has announced a graceful shutdown.
     has_stopped: bool,
     /// Another store has been started at its address.

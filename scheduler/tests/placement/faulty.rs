@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use proto::featurepb::StoreReport;
-use proto::healthpb::{DiskCondition, StoreHealth};
+use proto::healthpb::{DiskCondition, ReplicaReport, StoreHealth};
 use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{RegionHeartbeatRequest, StoreStats};
 use scheduler::ext::health::{HealthProblem, Kind};
@@ -31,6 +31,8 @@ pub enum Fault {
     /// Its heartbeats stop, and its health reports continue.
     HungDisk,
     FullDisk,
+    /// Its followers stay behind, which only their leaders notice.
+    Lagging,
 }
 
 pub struct Faulty {
@@ -131,7 +133,20 @@ impl Faulty {
         let led = self
             .replicas(store_id)
             .filter(|it| it.leader.unwrap().store_id == store_id && self.has_quorum(it, store_id));
-        let serving_regions = led.map(|it| it.region.as_ref().unwrap().id).collect();
+        let (mut serving_regions, mut replicas) = (Vec::new(), ReplicaReport::default());
+        (replicas.store_id, replicas.lacks_space) = (store_id, self.has(store_id, Fault::FullDisk));
+        for region in led {
+            let id = region.region.as_ref().unwrap().id;
+            serving_regions.push(id);
+            let voters =
+                peers(region).iter().filter(|it| it.role() == PeerRole::Voter && !region.pending_peers.contains(it));
+            for other in voters.map(|peer| peer.store_id) {
+                let is_linked = self.reaches(store_id, other) && self.reaches(other, store_id);
+                if other == store_id || is_linked && !self.has(other, Fault::Lagging) {
+                    replicas.current.entry(other).or_default().ids.push(id);
+                }
+            }
+        }
         let disk = match self.faults.get(&store_id) {
             Some(Fault::SlowDisk) => DiskCondition::Slow,
             Some(Fault::HungDisk) => DiskCondition::Hung,
@@ -139,6 +154,7 @@ impl Faulty {
         };
         let (cluster, format) = (&mut self.park.cluster, proto::format::CURRENT);
         cluster.report_store(StoreReport { store_id, format, unheard_stores, ..Default::default() }).unwrap();
+        cluster.report_replicas(replicas).unwrap();
         cluster
             .report_health(StoreHealth { store_id, serving_regions, disk: disk.into(), ..Default::default() })
             .unwrap();

@@ -61,6 +61,8 @@ pub struct Park {
     pub is_strict: bool,
     /// Stores whose disks are full.
     pub full: BTreeSet<u64>,
+    /// The stores whose replicas take up space: the size of each disk, and of the other files on it, in GiB.
+    pub disks: BTreeMap<u64, (u64, u64)>,
     pub catching_up: BTreeSet<u64>,
     /// All that was decided.
     pub decisions: Vec<Decision>,
@@ -80,7 +82,18 @@ impl Park {
         let regions = regions.iter().map(|region| (region.id, report(region, 10))).collect();
         let alive = (1..=stores).collect();
         let (now_ms, decisions, full, catching_up) = (1_000_000, Vec::new(), BTreeSet::new(), BTreeSet::new());
-        let mut park = Self { cluster, disk, regions, alive, now_ms, is_strict: true, full, catching_up, decisions };
+        let mut park = Self {
+            cluster,
+            disk,
+            regions,
+            alive,
+            now_ms,
+            is_strict: true,
+            full,
+            disks: BTreeMap::new(),
+            catching_up,
+            decisions,
+        };
         park.round();
         park
     }
@@ -143,8 +156,13 @@ impl Park {
             region.region.as_ref().unwrap().peers.iter().any(|peer| peer.store_id == store_id)
         };
         let region_count = self.regions.values().filter(has_peer).count() as u32;
-        let available = if self.full.contains(&store_id) { 0 } else { 100 * GIBIBYTE };
-        let stats = StoreStats { store_id, region_count, capacity: 200 * GIBIBYTE, available, ..Default::default() };
+        let data: u64 = self.regions.values().filter(has_peer).map(|region| region.approximate_size).sum();
+        let (capacity, used_size) = match self.disks.get(&store_id) {
+            Some((size, other_files)) => (size * GIBIBYTE, other_files * GIBIBYTE + data),
+            None => (200 * GIBIBYTE, if self.full.contains(&store_id) { 200 } else { 100 } * GIBIBYTE),
+        };
+        let available = capacity.saturating_sub(used_size);
+        let stats = StoreStats { store_id, region_count, capacity, used_size, available, ..Default::default() };
         let stats = StoreStats { is_apply_busy: self.catching_up.contains(&store_id), ..stats };
         self.cluster.store_heartbeat(stats, self.now_ms).is_ok()
     }

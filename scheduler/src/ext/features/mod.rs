@@ -110,6 +110,12 @@ impl<E: Engine> Cluster<E> {
         self.ext.features.reports.get(&store_id).is_some_and(|report| report.format >= format::FOURTH)
     }
 
+    /// Whether a store's release reports which replicas are current. No store is older than the cluster format.
+    pub(crate) fn sends_replica_reports(&self, store_id: u64) -> bool {
+        let features = &self.ext.features;
+        features.reports.get(&store_id).map_or(features.format, |report| report.format) >= format::WRITE_SESSIONS
+    }
+
     /// Records a store's report, and raises the cluster format if it was the last outdated member.
     ///
     /// # Errors

@@ -2,10 +2,11 @@
 //!
 //! It runs over the finished list and keeps no state. Invariant: it changes only remedies.
 
-use proto::healthpb::DiskCondition;
 use proto::pdpb::Member;
 use storage::Engine;
 
+use super::redundancy::Redundancy;
+use super::replicas::Evidence;
 use super::stores::SAMPLED_REGIONS;
 use super::{HealthProblem, Kind, Subject};
 use crate::ext::corruption::advice::NO_INTACT_QUORUM;
@@ -26,7 +27,10 @@ impl<E: Engine> Cluster<E> {
             match (problem.kind, &problem.subject) {
                 // Only a restart ends that outage.
                 (Kind::ReplicaCorrupted, _) if problem.remedy == NO_INTACT_QUORUM => {}
-                (Kind::SlowDisk | Kind::StoreStalled | Kind::ReplicaCorrupted, &Subject::Store(id)) => {
+                (
+                    Kind::SlowDisk | Kind::StoreStalled | Kind::StoreLagging | Kind::ReplicaCorrupted,
+                    &Subject::Store(id),
+                ) => {
                     if let Some(region_id) = self.region_relying_on(id) {
                         problem.remedy +=
                             &format!(" Keep it running for now: the quorum of region {region_id} needs it.");
@@ -52,9 +56,11 @@ impl<E: Engine> Cluster<E> {
 
     /// A region that has a quorum, but only with this store.
     fn region_relying_on(&self, store_id: u64) -> Option<u64> {
-        let votes = |id| self.is_reporting(id) && self.disk_condition(id) != DiskCondition::Hung;
-        let relies =
-            |region: &&RegionInfo| region.has_majority(votes) && !region.has_majority(|id| id != store_id && votes(id));
+        let redundancy = Redundancy::of(self, None);
+        let relies = |region: &&RegionInfo| {
+            let evidence = self.evidence(region).unwrap_or(Evidence::Heartbeat);
+            !self.has_lost_quorum(region) && !redundancy.can_spare(evidence, region, &[store_id])
+        };
         self.regions.all_on_store(store_id).take(SAMPLED_REGIONS).find(relies).map(RegionInfo::id)
     }
 

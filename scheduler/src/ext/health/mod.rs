@@ -12,7 +12,10 @@ mod labels;
 mod monitor;
 mod network;
 mod problem;
+mod redundancy;
 mod regions;
+mod replicas;
+mod risks;
 #[cfg(feature = "shell")]
 pub(crate) mod schedulers;
 pub(crate) mod stores;
@@ -26,6 +29,7 @@ use storage::text::escape;
 pub use self::monitor::TICK_MS;
 pub(super) use self::monitor::{Monitor, Symptom};
 pub use self::problem::{HealthProblem, Kind, Severity, Subject};
+pub use self::replicas::ReportMark;
 use crate::state::Cluster;
 
 /// The regions whose placement is inspected. An unavailable region is reported even beyond this limit.
@@ -65,6 +69,7 @@ impl<E: Engine> Cluster<E> {
         problems.extend(self.label_problems());
         problems.extend(self.clock_problems());
         problems.extend(self.slow_disk_problems());
+        problems.extend(self.risk_problems());
         problems.extend(observed.restore_markers.iter().map(|(key, value)| unfinished_restore(key, value)));
         self.add_cautions(&mut problems);
         problems.sort_by_key(|problem| Reverse(problem.severity));

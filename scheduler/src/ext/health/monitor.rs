@@ -12,14 +12,17 @@ use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
 
 use super::Observations;
+use super::redundancy::Redundancy;
+use super::replicas::Reports;
+use super::risks::Risks;
 use crate::state::{Cluster, RegionInfo, RegionTree, Result, StoreInfo};
 
 /// The interval at which the driver calls [`Cluster::tick_health`].
 pub const TICK_MS: u64 = 1_000;
 /// How long a report confirms its regions.
-const REPORT_TTL_MS: u64 = 5_000;
+pub(super) const REPORT_TTL_MS: u64 = 5_000;
 /// How long a symptom must last to be a problem. Elections, merges and restarts take less.
-const GRACE_MS: u64 = 10_000;
+pub(super) const GRACE_MS: u64 = 10_000;
 /// Bounds the work of one tick. The next tick continues with the following regions.
 const REGIONS_PER_TICK: usize = 20_000;
 
@@ -53,7 +56,9 @@ impl Contact {
 /// The stores' recent reports, and the regions that are suspected of not serving.
 #[derive(Debug, Default)]
 pub(crate) struct Monitor {
-    now_ms: u64,
+    pub(super) now_ms: u64,
+    pub(super) replicas: Reports,
+    pub(super) risks: Risks,
     contacts: BTreeMap<u64, Contact>,
     /// Since when each region has had a symptom; 0 if it has not served since the state was loaded.
     suspects: BTreeMap<u64, u64>,
@@ -119,6 +124,12 @@ impl<E: Engine> Cluster<E> {
             self.ext.monitor.last_absence_ms = self.ext.monitor.now_ms;
         }
         self.ext.monitor.badly_linked = self.attribute_links().into_keys().collect();
+        self.ext.monitor.replicas.expire(self.ext.monitor.now_ms);
+        let redundancy = Redundancy::of(self, None);
+        let regions = self.regions.from_id(self.ext.monitor.next_region).take(REGIONS_PER_TICK);
+        let assessed = regions.map(|region| (region.id(), self.assess_risk(&redundancy, region))).collect();
+        self.ext.monitor.risks.update(assessed, &self.regions);
+        self.tick_relief();
         let mut regions = self.regions.from_id(self.ext.monitor.next_region);
         for region in regions.by_ref().take(REGIONS_PER_TICK) {
             if self.symptom(region).is_some() {
@@ -162,6 +173,15 @@ impl<E: Engine> Cluster<E> {
             |id| self.stores.get(id).is_ok_and(|store| store.stats.as_ref().is_some_and(|it| it.is_stopping));
         !region.has_majority(|id| self.is_reporting(id))
             && (self.confirmation(region).is_none() || !region.has_majority(|id| !has_stopped(id)))
+    }
+
+    pub(super) fn has_serving_leader(&self, region: &RegionInfo) -> bool {
+        self.confirmation(region).is_some() || self.is_led_by_earlier_release(region)
+    }
+
+    /// A region whose neighbour is missing from the map.
+    pub(super) fn region_beside_gap(&self) -> Option<u64> {
+        self.ext.monitor.suspects().find(|id| self.regions.get(*id).is_some_and(|region| self.borders_gap(region)))
     }
 
     /// The recent report that confirms a region as serving.

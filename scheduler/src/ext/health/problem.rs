@@ -66,6 +66,8 @@ kinds! {
     StoreStalled "store-stalled" "A store runs, but completes no new replica or no heartbeat.",
     BackupShrunk "backup-shrunk" "A scheduled backup has less than half of an earlier one's data.",
     BackupUnpruned "backup-unpruned" "A scheduled backup cannot prune its destination.",
+    StoreLagging "store-lagging" "A store runs, but its replicas stay behind their leaders.",
+    RegionAtRisk "region-at-risk" "The failure of one more store would stop regions.",
 }
 
 impl Kind {

@@ -11,12 +11,12 @@ use storage::Engine;
 use super::regions::regions_text;
 use crate::ext::health::Severity::{Notice, Warning};
 use crate::ext::health::{HealthProblem, Kind, Subject};
+use crate::ext::relief;
 use crate::state::error::counted;
+use crate::state::placement::space::SPARE_BYTES;
 use crate::state::placement::view::{Health, View};
 use crate::state::{Cluster, RegionInfo, StoreInfo};
 
-/// A store with less room gets no more replicas, and will soon refuse writes.
-const LITTLE_BYTES: u64 = 1 << 30;
 /// The regions of a store that are inspected to tell whether its replicas can be rebuilt.
 pub(super) const SAMPLED_REGIONS: usize = 1_000;
 pub(super) const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
@@ -223,6 +223,25 @@ impl<E: Engine> Cluster<E> {
         Some(HealthProblem::new(Kind::ReplicaCorrupted, severity, Subject::Store(id), cause, remedy))
     }
 
+    fn space_remedy(&self, view: &View<'_>, id: u64) -> String {
+        let regions = || self.regions.all_on_store(id).take(SAMPLED_REGIONS);
+        let can_move = |region| view.store(id).is_some_and(|store| relief::target(view, region, store).is_some());
+        let has_place = |region| view.best_target(region, Some(id)).is_some();
+        match id {
+            _ if regions().next().is_none() => {
+                format!("It holds no replicas. Delete other files from its disk, or run: tinykv-ctl store remove {id}")
+            }
+            _ if !self.schedule.balance_regions => {
+                "Free up disk space, or let its replicas move: tinykv-ctl scheduler set balance-regions on".to_owned()
+            }
+            _ if regions().any(|region| view.is_busy(region) || can_move(region)) => {
+                "The scheduler moves its replicas to other stores. If this lasts, free up disk space.".to_owned()
+            }
+            _ if regions().any(has_place) => "Free up disk space, or add a store in its failure domain.".to_owned(),
+            _ => "Free up disk space, or add a store.".to_owned(),
+        }
+    }
+
     fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<HealthProblem> {
         if let Some(problem) = self.repair_problem(store) {
             return vec![problem];
@@ -231,9 +250,9 @@ impl<E: Engine> Cluster<E> {
         let mut problems = Vec::from_iter(self.state_problem(view, store));
         problems.extend(self.corruption_problem(view, store));
         let free = store.stats.as_ref().filter(|stats| stats.capacity > 0).map(|stats| stats.available);
-        if let Some(free) = free.filter(|free| *free < LITTLE_BYTES && view.health(id) == Health::Up) {
+        if let Some(free) = free.filter(|free| *free < SPARE_BYTES && view.health(id) == Health::Up) {
             let cause = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);
-            let remedy = "Free up disk space, or add a store.";
+            let remedy = self.space_remedy(view, id);
             problems.push(HealthProblem::new(Kind::LowDisk, Warning, Subject::Store(id), cause, remedy));
         }
         problems

@@ -1,4 +1,5 @@
-//! Leadership transfers that an operator requests. The world checks at every step that at most one member serves.
+//! What an operator asks before maintenance: a leadership transfer, and whether a member can stop. The world checks at
+//! every step that at most one member serves.
 
 use storage::{Cf, WriteBatch};
 
@@ -75,4 +76,24 @@ fn another_member_leads_if_the_named_one_dies_during_the_transfer() {
         assert_eq!(transfer(&mut world, leader, to), Ok(()), "seed {seed}");
         assert_ne!(next_leader(&mut world), to, "seed {seed}");
     }
+}
+
+#[test]
+fn a_member_can_stop_only_if_a_quorum_of_the_others_responds() {
+    let (mut world, leader) = settled(1, 3);
+    let [dead, other] = [0, 1].map(|offset| (leader + offset) % 3 + 1);
+    let answers = |world: &mut World| {
+        [&[][..], &[leader], &[other], &[dead], &[dead, other]]
+            .map(|ids| world.drive(leader, |member| member.stop_obstacle(ids)).unwrap().unwrap().is_none())
+    };
+    assert_eq!(answers(&mut world), [true, true, true, true, false]);
+    assert!(world.drive(other, |member| member.stop_obstacle(&[])).unwrap().is_err(), "only the leader knows");
+    world.crash(dead, 3_000);
+    // A learner does not make up for it.
+    world.add_empty(4);
+    world.register(4);
+    world.run_for(600);
+    assert_eq!(answers(&mut world), [false, false, false, true, false]);
+    world.run_for(5_000);
+    assert_eq!(answers(&mut world), [true, true, true, true, false]);
 }

@@ -3,22 +3,33 @@
 //! Owner: the request handlers, and one task that ticks. Invariant: every view of the problems gets the state through
 //! [`Node::with_health`], so all show the same list.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::healthpb::health_server::Health;
-use proto::healthpb::{GetHealthRequest, GetHealthResponse, ReportHealthRequest, ReportHealthResponse};
+use proto::healthpb::{
+    CanStopRequest, CheckReadyRequest, GetHealthRequest, GetHealthResponse, RedundancyResponse, ReportHealthRequest,
+    ReportHealthResponse, ReportReplicasRequest,
+};
 use proto::pdpb::RequestHeader;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use crate::ext::health::{HealthProblem, Observations, TICK_MS, schedulers};
+use crate::group::reach;
+use crate::group::transfer::Obstacle;
 use crate::shell::node::{Cluster, Node};
 use crate::shell::replica::{CORRUPTION_REMEDY, blocking};
 use crate::shell::reply::Reply;
 use crate::state::{Error, Result};
 
 type Answer<T> = std::result::Result<Response<T>, Status>;
+
+/// `CanStop` looks for new reports this often, and this many times. Stores report every second, and a caller waits for
+/// three.
+const REPORT_POLL: Duration = Duration::from_millis(100);
+const REPORT_POLLS: usize = 18;
 
 /// Implements the service.
 pub(crate) struct HealthService<E: Engine>(pub(crate) Arc<Node<E>>);
@@ -46,6 +57,58 @@ impl<E: Engine> Health for HealthService<E> {
         // A caller without a header has already searched for a leader in vain. Others retry during an election.
         let causes = || if request.get_ref().header.is_none() { self.0.known_faults() } else { self.0.outage_causes() };
         self.0.reply(result.or_else(|error| causes().map(response).ok_or(error)))
+    }
+
+    async fn report_replicas(&self, request: Request<ReportReplicasRequest>) -> Answer<ReportHealthResponse> {
+        let ReportReplicasRequest { header, report, .. } = request.into_inner();
+        self.0.answer_lookup(header.as_ref(), |cluster| {
+            cluster.report_replicas(report.unwrap_or_default())?;
+            Ok(ReportHealthResponse::default())
+        })
+    }
+
+    async fn can_stop(&self, request: Request<CanStopRequest>) -> Answer<RedundancyResponse> {
+        let CanStopRequest { header, ids, are_schedulers, .. } = request.into_inner();
+        self.0.check_cluster(header.as_ref())?;
+        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
+        let obstacle =
+            if are_schedulers { self.scheduler_obstacle(&ids).await } else { self.store_obstacle(&ids).await };
+        self.0.reply(obstacle.map(redundancy_response))
+    }
+
+    async fn check_ready(&self, request: Request<CheckReadyRequest>) -> Answer<RedundancyResponse> {
+        let CheckReadyRequest { header, store_id, .. } = request.into_inner();
+        self.0.answer_lookup(header.as_ref(), |cluster| cluster.ready_obstacle(store_id).map(redundancy_response))
+    }
+}
+
+fn redundancy_response(obstacle: Option<String>) -> RedundancyResponse {
+    let mut response = RedundancyResponse::default();
+    response.obstacle = obstacle.unwrap_or_default();
+    response
+}
+
+/// Both answers rest on messages that arrive after the request, so a member that has just crashed does not count.
+impl<E: Engine> HealthService<E> {
+    async fn store_obstacle(&self, ids: &[u64]) -> Result<Option<String>> {
+        let since = self.0.look_up(|cluster| Ok(cluster.report_mark()))?;
+        for _ in 0..REPORT_POLLS {
+            tokio::time::sleep(REPORT_POLL).await;
+            if self.0.look_up(|cluster| Ok(cluster.have_all_reported(since)))? {
+                break;
+            }
+        }
+        self.0.look_up(|cluster| cluster.stop_obstacle(ids, since))
+    }
+
+    async fn scheduler_obstacle(&self, ids: &[u64]) -> Result<Option<String>> {
+        let (members, _) = self.0.look_up(|_| Ok(())).map(|()| self.0.members())?;
+        if let Some(id) = ids.iter().find(|id| members.iter().all(|member| member.member_id != **id)) {
+            return Err(Error::invalid(Obstacle::Unknown(*id).to_string()));
+        }
+        // By then, the responses from before the request have expired.
+        tokio::time::sleep(Duration::from_millis(reach::REPORT_MS) + REPORT_POLL).await;
+        Ok(self.0.replica.with_member(|member| member.stop_obstacle(ids))?)
     }
 }
 

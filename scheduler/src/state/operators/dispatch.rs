@@ -11,9 +11,9 @@ use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResponse, SplitRegion, TransferLeader};
 use storage::Engine;
 
-use super::{Author, Operator, OperatorKind, Step};
+use super::{Author, Operator, OperatorKind, Step, leads};
 use crate::ext::hooks;
-use crate::state::placement::view::is_full;
+use crate::state::placement::space::is_full;
 use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
 
 /// An operator's timeout, unless its snapshot is still advancing.
@@ -111,7 +111,14 @@ impl<E: Engine> Cluster<E> {
         // Avoiding a new learner would make its move wait, although it is not the successor.
         let votes = |id| region.meta.peers.iter().any(|peer| peer.store_id == id && peer.role() != PeerRole::Learner);
         let is_unfit = |store: &StoreInfo| is_full(store) || self.veto(store).is_some();
+        // A leader rejects a successor with a worse disk than its own.
+        let has_bad_disk =
+            |store: &StoreInfo| is_full(store) || self.veto(store).is_some_and(|it| it.transfer_error.is_some());
+        let has_successor =
+            region.voters().any(|peer| !leads(region, peer) && !self.stores.get(peer.store_id).is_ok_and(has_bad_disk));
         let step = step_avoiding(&|store| !store.may_lead() || votes(store.meta.id) && is_unfit(store))
+            .or_else(|| operator.early_promotion(region).filter(|_| !has_successor))
+            .or_else(|| step_avoiding(&|store| !store.may_lead() || votes(store.meta.id) && has_bad_disk(store)))
             .or_else(|| step_avoiding(&|store| !store.may_lead()))
             .unwrap_or(step);
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };

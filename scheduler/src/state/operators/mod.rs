@@ -253,6 +253,13 @@ impl Operator {
         }
     }
 
+    /// The step that lets the new peer of a move take over from the old one, if no other voter can.
+    fn early_promotion(&self, region: &RegionInfo) -> Option<Step> {
+        let OperatorKind::MovePeer { to, .. } = self.kind else { return None };
+        let new = region.meta.peers.iter().find(|peer| peer.store_id == to && peer.role() == PeerRole::Learner)?;
+        Some(change([(ConfChangeType::AddNode, *new)]))
+    }
+
     fn remove(&self, region: &RegionInfo) -> Step {
         let Some(old) = peer(region, self.old_peer) else { return Step::Done };
         after_leader_transfer(region, &old, ConfChangeType::RemoveNode)

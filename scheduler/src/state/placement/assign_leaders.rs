@@ -27,9 +27,6 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decision> {
-    let is_last_resort = |store: &Store<'_>| store.leader_veto.is_some_and(|veto| veto.transfer_error.is_none());
-    let is_free =
-        |store: &&Store<'_>| store.is_responsive && (store.leadership != Leadership::Evicted || is_last_resort(store));
     // A full leader rejects writes and cannot generate snapshots, so the region's operator might never end.
     let is_transferring = matches!(view.operator_of(region), Some(OperatorKind::TransferLeader { .. }));
     let replaces_operator = from.is_full && !is_transferring && !view.lacks_quorum(region);
@@ -44,7 +41,7 @@ fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decis
             store.leaders,
         )
     };
-    let to = voters(view, region).filter(is_free).min_by_key(rank)?;
+    let to = voters(view, region).filter(|store| store.can_take_leaders()).min_by_key(rank)?;
     decision(region, to, format!("store {} {}", from.id, from.leadership_text()))
 }
 

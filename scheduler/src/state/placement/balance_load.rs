@@ -7,6 +7,7 @@
 use super::Decision;
 use super::balance_leaders::{is_eligible, voters};
 use super::view::{Store, View};
+use crate::ext::hooks;
 use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
 /// The margin is 1/`TOLERANCE` of the source's traffic.
@@ -44,7 +45,8 @@ pub(crate) fn cooler_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &
 /// Whether the region can be split, and has more traffic than the average store.
 fn should_split(view: &View<'_>, region: &RegionInfo, share: u64) -> bool {
     let is_large = region.approximate_keys >= MIN_SPLIT_KEYS;
-    view.schedule.split_hot_regions && is_large && u64::from(region.traffic) > share && view.is_stable(region, 0)
+    let is_due = view.schedule.split_hot_regions && is_large && u64::from(region.traffic) > share;
+    is_due && view.is_stable(region, 0) && hooks::may_split_hot(view, region)
 }
 
 fn transfer(region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> Decision {

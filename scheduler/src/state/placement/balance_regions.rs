@@ -63,6 +63,6 @@ fn decision(region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> Decision {
         region_id: region.id(),
         kind: OperatorKind::MovePeer { from: from.id, to: to.id },
         author: Author::BalanceRegions,
-        why: format!("store {} holds {} MiB, store {} holds {} MiB", from.id, from.weight, to.id, to.weight),
+        why: from.compare_data(to),
     }
 }

@@ -10,7 +10,7 @@ use storage::Engine;
 use crate::state::Cluster;
 
 /// The most location labels.
-pub(super) const MAX_LEVELS: usize = 8;
+pub(crate) const MAX_LEVELS: usize = 8;
 
 /// The keys of the labels by which replicas are spread, from the widest failure domain to the narrowest.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `view.rs` | the input of all decisions |
-//! | `veto.rs` | reasons to avoid a store that is up |
+//! | `veto.rs`, `space.rs` | reasons to avoid a store that is up |
 //! | `repair.rs` | keeps the configured number of replicas on live stores |
 //! | `balance_regions.rs` | evens out the stores' data (project 3C) |
 //! | `assign_leaders.rs` | evicts or grants a store's leaders |
@@ -26,6 +26,7 @@ pub(crate) mod labels;
 pub(crate) mod location;
 pub(crate) mod repair;
 pub(crate) mod settings;
+pub(crate) mod space;
 #[cfg(test)]
 mod tests;
 pub(crate) mod veto;
@@ -140,7 +141,7 @@ impl<E: Engine> Cluster<E> {
         let (repair, balance) =
             (after(self.cursors.repair, REGIONS_PER_ROUND), after(self.cursors.balance, CANDIDATES));
         self.cursors = Cursors { repair, balance };
-        hooks::after_round(self, &finished);
+        hooks::after_round(self, &decisions, &finished);
         decisions
     }
 

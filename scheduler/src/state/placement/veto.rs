@@ -1,7 +1,6 @@
 //! Vetoes: reasons to avoid a store that is up.
 //!
-//! They are constants, which the view attaches to its stores. Invariant: a veto only affects the choice of targets. It
-//! never changes a store's state, and moves nothing away.
+//! They are constants, which the view attaches to its stores. Invariant: a veto never changes a store's state.
 
 use storage::Engine;
 

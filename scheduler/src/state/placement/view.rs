@@ -10,6 +10,7 @@ use proto::operatorpb::Schedule;
 use storage::Engine;
 
 use super::location::{Location, Proximity};
+use super::space::{capacity, is_full};
 use super::veto::{Fitness, Veto};
 use crate::ext::{Extensions, hooks};
 use crate::state::operators::is_joint;
@@ -19,8 +20,6 @@ use crate::state::{Cluster, OperatorKind, RegionInfo, RegionTree, ReplicaState, 
 pub(super) const CANDIDATES: usize = 100;
 /// Balancing pauses while more than 1/`UNMEASURED` of the replicas have an unknown size.
 const UNMEASURED: usize = 10;
-/// The free space that a store must keep after it has received a replica.
-const SPARE_BYTES: u64 = 1 << 30;
 
 /// A store's state, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,18 +48,19 @@ impl Health {
     }
 }
 
-/// A store with less free space may fill up before its next heartbeat.
-const FULL_BELOW_BYTES: u64 = 64 << 20;
-
 /// A store, with the load that it will have once the running operators have finished.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Store<'a> {
     pub(crate) id: u64,
     pub(crate) health: Health,
     /// Free bytes, as it has reported.
-    available: u64,
-    /// Weight of its replicas, see [`weight`].
+    pub(super) available: u64,
+    /// The bytes of its disk that it may use; 0 if unknown.
+    pub(crate) capacity: u64,
+    /// Weight of its replicas, see [`weight`], plus `padding`.
     pub(crate) weight: u64,
+    /// Makes a store with a smaller disk seem heavier, so that it gets less data.
+    pub(super) padding: u64,
     /// Regions that it leads.
     pub(crate) leaders: u64,
     /// Keys read and written per second in those regions.
@@ -85,8 +85,17 @@ pub(crate) struct Store<'a> {
 }
 
 impl Store<'_> {
-    fn has_space_for(&self, region: &RegionInfo) -> bool {
-        self.available >= SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20)
+    /// Whether an evicted store may transfer its leaders to it, if only as a last resort.
+    pub(crate) fn can_take_leaders(&self) -> bool {
+        let is_last_resort = self.leader_veto.is_some_and(|veto| veto.transfer_error.is_none());
+        self.is_responsive && (self.leadership != Leadership::Evicted || is_last_resort)
+    }
+
+    /// The failure domains that it shares with another store.
+    pub(crate) fn proximity_to(&self, other: &Store<'_>) -> Proximity {
+        let mut near = Proximity::default();
+        self.location.count(other.location, &mut near);
+        near
     }
 
     /// Why only a repair may add replicas to it, if anything may.
@@ -105,11 +114,6 @@ impl Store<'_> {
     }
 }
 
-/// Whether the store rejects writes for lack of space, or soon will.
-pub(crate) fn is_full(store: &StoreInfo) -> bool {
-    store.stats.as_ref().is_some_and(|stats| stats.capacity > 0 && stats.available < FULL_BELOW_BYTES)
-}
-
 /// A region's weight: its size in MiB, at least 1.
 pub(crate) fn weight(region: &RegionInfo) -> u64 {
     u64::from(region.approximate_size).max(1)
@@ -125,6 +129,8 @@ pub(crate) struct View<'a> {
     /// would seem to hold all the data.
     pub(crate) is_measured: bool,
     stores: BTreeMap<u64, Store<'a>>,
+    /// The most free bytes on a store that is up.
+    pub(super) most_available: u64,
     /// The running operators, by region.
     busy: BTreeMap<u64, OperatorKind>,
     /// The number of running leader transfers.
@@ -148,7 +154,9 @@ impl<E: Engine> Cluster<E> {
                 id,
                 health: Health::of(store, max_down_ms),
                 available: store.stats.as_ref().map_or(0, |stats| stats.available),
+                capacity: capacity(store),
                 weight: load.weight(),
+                padding: 0,
                 leaders: load.leader_count as u64,
                 traffic: load.traffic,
                 leadership: if is_full(store) || leader_veto.is_some() {
@@ -168,12 +176,14 @@ impl<E: Engine> Cluster<E> {
             };
             (id, seen)
         };
-        let stores = self.stores.iter().map(store).collect();
+        let stores = BTreeMap::from_iter(self.stores.iter().map(store));
+        let available = stores.values().filter(|store| store.health == Health::Up).map(|store| store.available);
         let mut view = View {
             regions: &self.regions,
             schedule: &self.schedule,
             replicas: self.config().max_peer_count as usize,
             is_measured: unmeasured * UNMEASURED <= replicas,
+            most_available: available.max().unwrap_or_default(),
             stores,
             busy: BTreeMap::new(),
             transfers: 0,
@@ -184,6 +194,9 @@ impl<E: Engine> Cluster<E> {
             if let Some(region) = self.regions.get(region_id) {
                 view.count_operator(region, operator.kind);
             }
+        }
+        for (id, padding) in hooks::weight_paddings(&view) {
+            view.stores.entry(id).and_modify(|store| (store.weight, store.padding) = (store.weight + padding, padding));
         }
         view
     }
@@ -270,7 +283,7 @@ impl<'a> View<'a> {
             Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => {
                 Some("already has a replica")
             }
-            Health::Up if !store.has_space_for(region) => Some("has too little disk space"),
+            Health::Up if !store.has_space_for(region) || self.is_crowded(store) => Some("has too little disk space"),
             Health::Up => store.replica_veto(),
             Health::Disconnected => Some("is disconnected"),
             Health::Offline => Some("is being removed"),
@@ -294,7 +307,8 @@ impl<'a> View<'a> {
         let free = self.stores().filter(|store| region.meta.peers.iter().all(|peer| peer.store_id != store.id));
         free.filter(|store| self.fitness(region, store.id) != Fitness::Unfit).min_by_key(|store| {
             let near = self.proximity(region, store, leaving);
-            (self.repair_rank(region, store.id), near, self.is_at_incoming_limit(store.id), store.weight)
+            let room = (self.is_crowded(store), self.is_at_incoming_limit(store.id));
+            (self.repair_rank(region, store.id), near, room, store.weight)
         })
     }
 
@@ -318,11 +332,7 @@ impl<'a> View<'a> {
     /// Whether a store is heavier than the mean of its failure domain or, if equal to that, of all stores. A heavier
     /// store counts only if it can spare a region, so that one filled by a single huge region blocks no other.
     pub(crate) fn has_surplus(&self, store: &Store<'_>) -> bool {
-        let is_near = |other: &Store<'_>| {
-            let mut near = Proximity::default();
-            store.location.count(other.location, &mut near);
-            other.id == store.id || near != Proximity::default()
-        };
+        let is_near = |other: &Store<'_>| other.id == store.id || store.proximity_to(other) != Proximity::default();
         let can_give = |other: &Store<'_>| other.weight <= store.weight || self.can_spare_region(other, store.weight);
         let against_mean_of = |others: &dyn Fn(&Store<'_>) -> bool| {
             let fit = || self.stores().filter(|other| other.health == Health::Up && others(other) && can_give(other));
@@ -406,7 +416,7 @@ impl<'a> View<'a> {
     }
 
     /// Up to [`CANDIDATES`] regions whose replica on this store is in this state. The next round gets others.
-    pub(super) fn candidates(&self, store_id: u64, state: ReplicaState) -> impl Iterator<Item = &'a RegionInfo> {
+    pub(crate) fn candidates(&self, store_id: u64, state: ReplicaState) -> impl Iterator<Item = &'a RegionInfo> {
         let regions = self.regions.with_replica(store_id, state, self.first).take(CANDIDATES);
         regions.filter(|region| !hooks::is_pinned(self.ext, region.id()))
     }

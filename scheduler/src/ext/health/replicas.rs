@@ -1,0 +1,129 @@
+//! Which replicas are current, according to their leaders.
+//!
+//! Region heartbeats are a minute apart, and name only the replicas that need a snapshot. So each store reports the
+//! current voters of its leaders every second.
+//!
+//! Owner: the [`Cluster`], in memory. Invariant: a report expires, so a region whose leader is silent has no current
+//! replica.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::healthpb::{DiskCondition, ReplicaReport};
+use proto::metapb::Peer;
+use storage::Engine;
+
+use super::monitor::REPORT_TTL_MS;
+use crate::state::operators::{lags, leads};
+use crate::state::placement::space::is_full;
+use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
+
+/// The reports that are kept of each store. After a leader transfer, the old leader's last report covers the region
+/// until the new leader confirms it.
+const KEPT_REPORTS: usize = 3;
+
+/// A position in the order in which the scheduler has received [`ReplicaReport`]s. The default precedes all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReportMark(u64);
+
+#[derive(Debug)]
+struct Received {
+    report: ReplicaReport,
+    mark: ReportMark,
+    at_ms: u64,
+}
+
+/// The recent reports of each store, the newest first.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    by_store: BTreeMap<u64, VecDeque<Received>>,
+    latest: ReportMark,
+}
+
+impl Reports {
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        self.by_store.retain(|_, reports| {
+            reports.retain(|received| now_ms < received.at_ms + REPORT_TTL_MS);
+            !reports.is_empty()
+        });
+    }
+
+    fn of(&self, store_id: u64) -> impl Iterator<Item = &Received> {
+        self.by_store.get(&store_id).into_iter().flatten()
+    }
+}
+
+/// What a region's leader has said about its replicas.
+#[derive(Clone, Copy)]
+pub(super) enum Evidence<'a> {
+    Report(&'a ReplicaReport),
+    /// All that a leader of an earlier release sends.
+    Heartbeat,
+}
+
+fn lists(report: &ReplicaReport, store_id: u64, region: &RegionInfo) -> bool {
+    report.current.get(&store_id).is_some_and(|regions| regions.ids.binary_search(&region.id()).is_ok())
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Records a store's report on the replicas of the regions that it leads.
+    ///
+    /// # Errors
+    /// The store is unknown or was removed.
+    pub fn report_replicas(&mut self, mut report: ReplicaReport) -> Result<()> {
+        self.stores.get_live(report.store_id)?;
+        report.current.values_mut().for_each(|regions| regions.ids.sort_unstable());
+        let (at_ms, reports) = (self.ext.monitor.now_ms, &mut self.ext.monitor.replicas);
+        reports.latest.0 += 1;
+        let kept = reports.by_store.entry(report.store_id).or_default();
+        kept.truncate(KEPT_REPORTS - 1);
+        kept.push_front(Received { report, mark: reports.latest, at_ms });
+        Ok(())
+    }
+
+    /// The mark of the latest report.
+    pub fn report_mark(&self) -> ReportMark {
+        self.ext.monitor.replicas.latest
+    }
+
+    /// Whether every store that was reporting has done so again after `mark`.
+    pub fn have_all_reported(&self, mark: ReportMark) -> bool {
+        self.ext.monitor.replicas.by_store.values().all(|reports| reports.iter().any(|it| it.mark > mark))
+    }
+
+    pub(super) fn evidence(&self, region: &RegionInfo) -> Option<Evidence<'_>> {
+        let reports = region.meta.peers.iter().filter_map(|peer| {
+            self.ext.monitor.replicas.of(peer.store_id).find(|received| lists(&received.report, peer.store_id, region))
+        });
+        reports.max_by_key(|received| received.mark).map(|received| Evidence::Report(&received.report)).or_else(|| {
+            let is_earlier_release = !self.sends_replica_reports(region.leader?.store_id);
+            (is_earlier_release && self.has_serving_leader(region)).then_some(Evidence::Heartbeat)
+        })
+    }
+
+    /// Whether a voter's log keeps up with its leader's.
+    pub(super) fn keeps_up(&self, evidence: Evidence<'_>, region: &RegionInfo, peer: &Peer) -> bool {
+        match evidence {
+            Evidence::Report(report) => lists(report, peer.store_id, region),
+            Evidence::Heartbeat => {
+                let is_unheard = |leader: Peer| self.is_unheard(leader.store_id, peer.store_id) == Some(true);
+                let is_catching_up = self.stores.get(peer.store_id).is_ok_and(|store| store.is_catching_up);
+                leads(region, peer) || !(lags(region, peer) || is_catching_up || region.leader.is_some_and(is_unheard))
+            }
+        }
+    }
+
+    /// Why no quorum can rely on a store, as the end of a sentence. With a mark, it must have reported after that.
+    pub(super) fn store_fault(&self, store: &StoreInfo, since: Option<ReportMark>) -> Option<&'static str> {
+        let id = store.meta.id;
+        let latest = self.ext.monitor.replicas.of(id).next();
+        let is_overdue = |mark| latest.map_or_else(|| self.sends_replica_reports(id), |it| it.mark <= mark);
+        Some(match store {
+            _ if store.is_tombstone() => "was removed",
+            _ if !self.is_reporting(id) || since.is_some_and(is_overdue) => "does not report",
+            _ if self.disk_condition(id) == DiskCondition::Hung => "has a hung disk",
+            _ if latest.map_or_else(|| is_full(store), |it| it.report.lacks_space) => "has no disk space",
+            _ if self.ext.monitor.badly_linked.contains(&id) => "has broken links",
+            _ => return None,
+        })
+    }
+}
