@@ -2,7 +2,8 @@
 
 use proto::healthpb::health_client::HealthClient;
 use proto::healthpb::{
-    GetHealthRequest, GetHealthResponse, Problem, ReportHealthRequest, ReportHealthResponse, StoreHealth,
+    CanStopRequest, CheckReadyRequest, GetHealthRequest, GetHealthResponse, Problem, RedundancyResponse, ReplicaReport,
+    ReportHealthRequest, ReportHealthResponse, ReportReplicasRequest, StoreHealth,
 };
 use proto::pdpb;
 use tokio::task::JoinSet;
@@ -25,6 +26,16 @@ impl Answer for GetHealthResponse {
     }
 }
 
+impl Answer for RedundancyResponse {
+    fn header(&self) -> Option<&pdpb::ResponseHeader> {
+        self.header.as_ref()
+    }
+}
+
+fn obstacle(response: RedundancyResponse) -> Option<String> {
+    Some(response.obstacle).filter(|reason| !reason.is_empty())
+}
+
 impl SchedulerClient {
     /// Sends a store's health report.
     ///
@@ -45,6 +56,53 @@ impl SchedulerClient {
         let request = GetHealthRequest { header: self.connection.header() };
         let send = |_, request| async move { HealthClient::new(self.connection.channel()).get_health(request).await };
         self.connection.call("GetHealth", request, send).await
+    }
+
+    /// Sends a store's report on the replicas of the regions that it leads.
+    ///
+    /// # Errors
+    /// As for [`report_health`](Self::report_health).
+    pub async fn report_replicas(&self, report: ReplicaReport) -> Result<()> {
+        let mut request = ReportReplicasRequest::default();
+        (request.header, request.report) = (self.connection.header(), Some(report));
+        let send =
+            |_, request| async move { HealthClient::new(self.connection.channel()).report_replicas(request).await };
+        self.connection.call("ReportReplicas", request, send).await.map(drop)
+    }
+
+    /// Why a store that has started is not ready yet; `None` if no region waits for it.
+    ///
+    /// # Errors
+    /// As for [`report_health`](Self::report_health).
+    pub async fn store_ready_obstacle(&self, store_id: u64) -> Result<Option<String>> {
+        let mut request = CheckReadyRequest::default();
+        (request.header, request.store_id) = (self.connection.header(), store_id);
+        let send = |_, request| async move { HealthClient::new(self.connection.channel()).check_ready(request).await };
+        self.connection.call("CheckReady", request, send).await.map(obstacle)
+    }
+
+    /// Why these stores cannot stop together now, or without ids, why some store cannot stop. `None` if they can.
+    ///
+    /// # Errors
+    /// An id is unknown, or as for [`get_health`](Self::get_health).
+    pub async fn store_stop_obstacle(&self, ids: &[u64]) -> Result<Option<String>> {
+        self.stop_obstacle(ids, false).await
+    }
+
+    /// Like [`store_stop_obstacle`](Self::store_stop_obstacle), for the schedulers with these member ids.
+    ///
+    /// # Errors
+    /// An id is unknown, or as for [`get_health`](Self::get_health).
+    pub async fn scheduler_stop_obstacle(&self, ids: &[u64]) -> Result<Option<String>> {
+        self.stop_obstacle(ids, true).await
+    }
+
+    async fn stop_obstacle(&self, ids: &[u64], are_schedulers: bool) -> Result<Option<String>> {
+        let mut request = CanStopRequest::default();
+        (request.header, request.ids, request.are_schedulers) =
+            (self.connection.header(), ids.to_vec(), are_schedulers);
+        let send = |_, request| async move { HealthClient::new(self.connection.channel()).can_stop(request).await };
+        self.connection.call("CanStop", request, send).await.map(obstacle)
     }
 }
 

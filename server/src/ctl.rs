@@ -6,6 +6,7 @@
 #[cfg(feature = "rocksdb")]
 mod aside;
 mod backups;
+mod can_stop;
 mod certificates;
 mod check;
 mod error;

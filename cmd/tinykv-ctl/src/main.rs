@@ -3,6 +3,7 @@
 //! This crate defines the command line; [`server::ctl`] implements the commands. Each group of commands has a file that
 //! declares its arguments and calls the implementation. Every command returns an [`Output`], which this file prints.
 
+mod can_stop;
 mod durations;
 mod folders;
 mod keys;
@@ -283,15 +284,14 @@ async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl:
             cluster.has_failed = !health.is_healthy();
             Ok(Some(if is_json { health.to_list() } else { health.to_words() }))
         }
-        Command::Store(command) => command.run(cluster.connect().await?).await.map(Some),
+        Command::Store(command) => command.run(cluster).await.map(Some),
         Command::Region(command) => {
             let (output, has_passed) = command.run(cluster.connect().await?).await?;
             cluster.has_failed = !has_passed;
             Ok(Some(output))
         }
         Command::Keyspace(command) => command.run(cluster.connect().await?).await.map(Some),
-        Command::Scheduler(schedulers::Command::Recover(recover)) => recover.run().await.map(Some),
-        Command::Scheduler(command) => command.run(cluster.connect().await?).await.map(Some),
+        Command::Scheduler(command) => command.run(cluster).await.map(Some),
         Command::Raw(command) => command.run(cluster.connect().await?).await,
         Command::Txn(command) => command.run(cluster.connect().await?).await,
         Command::Gc(command) => command.run(cluster.connect().await?).await.map(Some),

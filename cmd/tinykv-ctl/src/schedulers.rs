@@ -4,7 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use server::ctl::{Ctl, Output, Result, rebuild_scheduler};
+use server::ctl::{Output, Result, rebuild_scheduler};
+
+use crate::Cluster;
+use crate::can_stop::Wait;
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
@@ -42,6 +45,17 @@ pub enum Why {
 pub enum Member {
     /// Lists the schedulers with their versions, and marks the leader.
     List,
+    /// Checks that schedulers can be stopped now: a quorum of the others responds and is current.
+    ///
+    /// Exits with 1 if they cannot, or if no scheduler leader responds.
+    CanStop {
+        /// The ids, names or addresses of those that would stop together. Without any, checks that each scheduler alone
+        /// could stop.
+        #[arg(value_name = "SCHEDULER")]
+        names: Vec<String>,
+        #[command(flatten)]
+        wait: Wait,
+    },
     /// Removes a scheduler permanently. To add one, start tinykv-scheduler with --join on an empty directory.
     Remove {
         /// The scheduler's id, name or address.
@@ -70,19 +84,25 @@ pub struct Recover {
 
 impl Command {
     pub fn only_looks(&self) -> bool {
-        matches!(self, Self::Why(_) | Self::Operators | Self::Settings | Self::Member(Member::List))
+        matches!(
+            self,
+            Self::Why(_) | Self::Operators | Self::Settings | Self::Member(Member::List | Member::CanStop { .. })
+        )
     }
 
-    pub async fn run(self, ctl: &Ctl) -> Result<Output> {
+    pub async fn run(self, cluster: &mut Cluster) -> Result<Output> {
         match self {
-            Self::Why(Why::Region { id }) => ctl.why_region(id).await,
-            Self::Why(Why::Store { id }) => ctl.why_store(id).await,
-            Self::Operators => ctl.operators().await,
-            Self::Settings => ctl.schedule().await,
-            Self::Set { name, value } => ctl.set_schedule(&name, &value).await,
-            Self::Member(Member::List) => ctl.schedulers().await,
-            Self::Member(Member::Remove { who }) => ctl.remove_scheduler(&who).await,
-            Self::TransferLeader { who } => ctl.transfer_scheduler_leader(&who).await,
+            Self::Why(Why::Region { id }) => cluster.connect().await?.why_region(id).await,
+            Self::Why(Why::Store { id }) => cluster.connect().await?.why_store(id).await,
+            Self::Operators => cluster.connect().await?.operators().await,
+            Self::Settings => cluster.connect().await?.schedule().await,
+            Self::Set { name, value } => cluster.connect().await?.set_schedule(&name, &value).await,
+            Self::Member(Member::List) => cluster.connect().await?.schedulers().await,
+            Self::Member(Member::CanStop { names, wait }) => {
+                wait.until_yes(cluster, async |ctl| ctl.can_stop_schedulers(&names).await).await
+            }
+            Self::Member(Member::Remove { who }) => cluster.connect().await?.remove_scheduler(&who).await,
+            Self::TransferLeader { who } => cluster.connect().await?.transfer_scheduler_leader(&who).await,
             Self::Recover(recover) => recover.run().await,
         }
     }

@@ -2,7 +2,10 @@
 
 use clap::{Subcommand, ValueEnum};
 use proto::metapb::Leadership;
-use server::ctl::{Ctl, Output, Result};
+use server::ctl::{Output, Result};
+
+use crate::Cluster;
+use crate::can_stop::Wait;
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
@@ -10,6 +13,17 @@ pub enum Command {
     List,
     /// Shows everything that the scheduler knows about a store.
     Show { id: u64 },
+    /// Checks that stores can be stopped now: each region keeps a quorum of current replicas without them.
+    ///
+    /// Exits with 1 if they cannot, or if no scheduler leader responds. A yes reserves nothing: ask again before you
+    /// stop another store.
+    CanStop {
+        /// The stores that would stop together. Without any, checks that each store alone could stop.
+        #[arg(value_name = "ID")]
+        ids: Vec<u64>,
+        #[command(flatten)]
+        wait: Wait,
+    },
     /// Moves a store's replicas to other stores, then removes it permanently.
     ///
     /// The store's id is never reused. Its address becomes free.
@@ -60,20 +74,23 @@ impl From<Leaders> for Leadership {
 impl Command {
     pub fn only_looks(&self) -> bool {
         match self {
-            Self::List | Self::Show { .. } => true,
+            Self::List | Self::Show { .. } | Self::CanStop { .. } => true,
             Self::Label { labels, .. } => labels.is_empty(),
             _ => false,
         }
     }
 
-    pub async fn run(self, ctl: &Ctl) -> Result<Output> {
+    pub async fn run(self, cluster: &mut Cluster) -> Result<Output> {
         match self {
-            Self::List => ctl.stores().await,
-            Self::Show { id } => ctl.store(id).await,
-            Self::Remove { id, force, accept_loss } => ctl.remove_store(id, force, accept_loss).await,
-            Self::CancelRemoval { id } => ctl.keep_store(id).await,
-            Self::Label { id, labels } => ctl.label_store(id, &labels).await,
-            Self::Leaders { id, which } => ctl.assign_leaders(id, which.into()).await,
+            Self::List => cluster.connect().await?.stores().await,
+            Self::Show { id } => cluster.connect().await?.store(id).await,
+            Self::CanStop { ids, wait } => wait.until_yes(cluster, async |ctl| ctl.can_stop_stores(&ids).await).await,
+            Self::Remove { id, force, accept_loss } => {
+                cluster.connect().await?.remove_store(id, force, accept_loss).await
+            }
+            Self::CancelRemoval { id } => cluster.connect().await?.keep_store(id).await,
+            Self::Label { id, labels } => cluster.connect().await?.label_store(id, &labels).await,
+            Self::Leaders { id, which } => cluster.connect().await?.assign_leaders(id, which.into()).await,
         }
     }
 }

@@ -65,7 +65,7 @@ impl Ctl {
 }
 
 /// The only member with this id, name or address.
-fn find<'a>(members: &'a [Member], who: &str) -> Result<&'a Member> {
+pub(super) fn find<'a>(members: &'a [Member], who: &str) -> Result<&'a Member> {
     let is_meant =
         |member: &&Member| member.member_id.to_string() == who || member.name == who || address(member) == who;
     let meant: Vec<&Member> = members.iter().filter(is_meant).collect();

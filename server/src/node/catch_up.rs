@@ -1,4 +1,5 @@
-//! Decides when a store that has started is ready: once each of its replicas has caught up with its leader.
+//! Decides when a store that has started is ready: once each of its replicas has caught up with its leader, and the
+//! scheduler confirms that no region waits for one that it lacks.
 //!
 //! A follower cannot tell that from its own indexes, because a leader never tells it a commit index beyond its log. So
 //! each replica performs one ReadIndex, which completes when it has applied everything that the region had committed.
@@ -9,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::SchedulerClient;
 use futures_util::{StreamExt, stream};
 use raftstore::peer::PeerStatus;
 use raftstore::{ReadCommand, Refusal, RequestHeader, Router};
@@ -16,6 +18,7 @@ use slog::{Logger, info, warn};
 use storage::Engine;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tonic::Code;
 
 use crate::status::Readiness;
 use crate::stop::StopSignal;
@@ -24,6 +27,8 @@ use crate::stop::StopSignal;
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long replicas without a leader keep the store unready. Their regions may have lost their quorum for good.
 const LEADER_WAIT: Duration = Duration::from_secs(30);
+/// Between two questions to the scheduler, each of which makes it inspect all regions.
+const SCHEDULER_PAUSE: Duration = Duration::from_millis(500);
 const CONCURRENT_READS: usize = 256;
 
 /// The store's replicas by state. The lists hold region ids.
@@ -54,9 +59,21 @@ impl Replicas {
 }
 
 /// Keeps `readiness` up to date until the store is ready, or stops.
-pub(super) async fn run<E: Engine>(router: Router<E>, readiness: Readiness, stop: StopSignal, log: Logger) {
+pub(super) async fn run<E: Engine>(
+    store_id: u64,
+    router: Router<E>,
+    scheduler: SchedulerClient,
+    readiness: Readiness,
+    stop: StopSignal,
+    log: Logger,
+) {
+    let wait_for_both = async {
+        let leaderless = wait(&router, &readiness).await;
+        wait_for_scheduler(store_id, &scheduler, &readiness).await;
+        leaderless
+    };
     tokio::select! {
-        leaderless = wait(&router, &readiness) => {
+        leaderless = wait_for_both => {
             if let Some(region) = leaderless.first() {
                 warn!(log, "some regions have no leader; reporting ready without them";
                     "regions" => leaderless.len(), "first" => region);
@@ -65,6 +82,18 @@ pub(super) async fn run<E: Engine>(router: Router<E>, readiness: Readiness, stop
             readiness.set_ready();
         }
         () = stop.stopped() => {}
+    }
+}
+
+async fn wait_for_scheduler(store_id: u64, scheduler: &SchedulerClient, readiness: &Readiness) {
+    loop {
+        match scheduler.store_ready_obstacle(store_id).await {
+            // A scheduler of an earlier release does not know the call, or with TLS, who may make it.
+            Ok(None) | Err(client::Error::Status { code: Code::Unimplemented | Code::PermissionDenied, .. }) => return,
+            Ok(Some(reason)) => readiness.set_not_ready(reason),
+            Err(error) => readiness.set_not_ready(format!("cannot ask the scheduler for missing replicas: {error}")),
+        }
+        tokio::time::sleep(SCHEDULER_PAUSE).await;
     }
 }
 

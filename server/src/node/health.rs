@@ -9,10 +9,12 @@ use raftstore::Router;
 use raftstore::ext::health::HealthReporter;
 use slog::{Logger, debug};
 use storage::Engine;
+use tokio::time::timeout;
 
 use crate::stop::StopSignal;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// Reports until `stop`.
 pub(super) async fn run<E: Engine>(
@@ -25,7 +27,11 @@ pub(super) async fn run<E: Engine>(
     let report_forever = async {
         let mut reporter = HealthReporter::new(store_id);
         loop {
-            if let Err(error) = scheduler.report_health(reporter.report(&router)).await {
+            let health = reporter.report(&router);
+            // A report that is retried for long would pass for a recent one.
+            let replicas = timeout(MAX_DELAY, scheduler.report_replicas(reporter.replicas(&router, &health)));
+            let (health, replicas) = tokio::join!(scheduler.report_health(health), replicas);
+            if let Err(error) = health.and(replicas.unwrap_or(Ok(()))) {
                 debug!(log, "cannot send the health report"; "error" => %error);
             }
             tokio::time::sleep(INTERVAL).await;

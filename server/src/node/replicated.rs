@@ -196,7 +196,14 @@ pub async fn start<E: Engine>(
     let (changes, feeds) = change_feed::start(feeds, servers_stop.clone()).map_err(no_thread)?;
     let deadlock = DeadlockService::new(identity, servers_stop.clone());
     let checks = super::consistency::service(identity, router.clone(), servers_stop.clone());
-    let catching_up = catch_up::run(router.clone(), readiness.clone(), servers_stop.clone(), log.clone());
+    let catching_up = catch_up::run(
+        ident.store_id,
+        router.clone(),
+        scheduler.clone(),
+        readiness.clone(),
+        servers_stop.clone(),
+        log.clone(),
+    );
     let source = ReplicatedStatus {
         store_id: ident.store_id,
         cluster_id: ident.cluster_id,

@@ -95,6 +95,7 @@ mod partitions;
 #[cfg(target_os = "linux")]
 mod power_loss;
 mod reads;
+mod redundancy;
 mod region_check;
 mod released;
 mod scheduler_state;

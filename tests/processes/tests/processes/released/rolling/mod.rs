@@ -103,6 +103,11 @@ async fn start(cluster: &mut Cluster, member: Member) {
 }
 
 async fn upgrade(cluster: &mut Cluster, member: Member) {
+    if let Member::Store(number) = member
+        && cluster.is_current(Member::Scheduler(cluster.leading_scheduler().await))
+    {
+        Version::Current.ctl(cluster, &["store", "can-stop", &store_id(cluster, number).await.to_string()]).await;
+    }
     stop(cluster, member).await;
     cluster.set_programs(member, None);
     start(cluster, member).await;
