@@ -42,6 +42,16 @@ impl Simulation {
         }
     }
 
+    /// Makes the syncs of a store take this long on average.
+    pub fn set_sync_micros(&mut self, store: u64, micros: u64) {
+        self.stores.entry(store).and_modify(|store| store.sync_micros = micros);
+    }
+
+    /// Delays the messages to and from a store by this much.
+    pub fn set_delay_micros(&mut self, store: u64, micros: u64) {
+        self.network.set_delay(store, micros);
+    }
+
     /// The bytes that were sent to a store since its bandwidth was limited.
     pub fn bytes_sent_to(&self, store: u64) -> u64 {
         self.stores.get(&store).and_then(|store| store.ext.link.as_ref()).map_or(0, |link| link.carried)

@@ -44,11 +44,14 @@ struct Scenario {
     backlog: u64,
     /// Whether each region has only one key.
     overwrites: bool,
+    /// The bytes per second of the returning store's link.
+    rate: u64,
 }
 
 /// What happened between the return and the moment at which the store was current.
 #[derive(Debug, Default)]
 struct Outcome {
+    seconds: u64,
     /// Relative to the time that the link needs for the backlog.
     time: f64,
     /// Relative to the backlog.
@@ -88,7 +91,7 @@ impl Scenario {
             );
         });
         let sim = Simulation::with_settings(0, settings);
-        let mut this = Self { sim, regions: CURRENT + lagging, writes: 0, backlog: 0, overwrites: false };
+        let mut this = Self { sim, regions: CURRENT + lagging, writes: 0, backlog: 0, overwrites: false, rate: RATE };
         this.wait(2);
         this.split(0, (1..this.regions).map(prefix));
         this.wait(2);
@@ -151,7 +154,7 @@ impl Scenario {
 
     /// Restarts the store, and calls `each_tick` until the store lags by less than a second.
     fn run(&mut self, mut each_tick: impl FnMut(&mut Self, u64)) -> Outcome {
-        self.sim.limit_bandwidth(RETURNING, RATE);
+        self.sim.limit_bandwidth(RETURNING, self.rate);
         must(self.sim.start(RETURNING));
         let (mut outcome, mut committed) = (Outcome::default(), BTreeMap::new());
         let (mut pending, mut written, mut written_at) = (None, 0, 0);
@@ -173,7 +176,8 @@ impl Scenario {
                 outcome.led.or(replicas.iter().find(|it| it.role == Role::Leader).map(|it| (tick, it.region.id)));
             if committed.iter().all(|(id, index)| replicas.iter().any(|it| it.region.id == *id && it.applied >= *index))
             {
-                outcome.time = (tick * RATE / TICKS_PER_SECOND) as f64 / self.backlog as f64;
+                outcome.seconds = tick / TICKS_PER_SECOND;
+                outcome.time = (tick * self.rate / TICKS_PER_SECOND) as f64 / self.backlog as f64;
                 outcome.traffic = self.sim.bytes_sent_to(RETURNING) as f64 / self.backlog as f64;
                 outcome.write_rate = f64::from(written) / tick as f64;
                 println!("{outcome:?}");
@@ -191,6 +195,65 @@ fn a_returning_store_gets_its_backlog_once_and_leaders_afterwards() {
     scenario.run(|_, _| {}).assert_harmless();
     scenario.wait(12);
     assert!(scenario.leaders().any(|leader| leader.peer.store_id == RETURNING));
+}
+
+/// L-CATCH-UP with the default limits and megabytes of writes, which random seeds do not have.
+mod lasting_faults {
+    use test_raftstore::rng::SeededRng;
+
+    use super::*;
+
+    /// The sync time and the link's delay change at random, between nothing and these milliseconds.
+    fn catch_up(mut scenario: Scenario, sync_ms: u64, delay_ms: u64, bytes_per_second: u64) -> Outcome {
+        let mut rng = SeededRng::stream(0, "lasting faults");
+        scenario.run(|scenario, tick| {
+            if tick % 5 == 1 {
+                let mut draw = |most_ms: u64| if rng.chance(200) { 100 } else { 1000 * most_ms };
+                scenario.sim.set_sync_micros(RETURNING, draw(sync_ms).max(100));
+                scenario.sim.set_delay_micros(RETURNING, draw(delay_ms));
+            }
+            scenario.put(CURRENT + tick % (scenario.regions - CURRENT), (bytes_per_second / TICKS_PER_SECOND).max(8));
+        })
+    }
+
+    fn on_fast_link(lagging: u64, config: Config) -> Scenario {
+        Scenario { rate: 50 * MIB, ..Scenario::new(lagging, config) }.fill(80 / lagging, 128 * KIB)
+    }
+
+    #[test]
+    #[ignore = "slow: make test-all PARTS=ci"]
+    fn a_slow_disk_catches_up_under_load() {
+        let outcome = catch_up(on_fast_link(1, Config::default()), 350, 0, 2 * MIB);
+        assert!(outcome.seconds <= 10, "{outcome:?}");
+    }
+
+    #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
+    fn a_slow_disk_is_not_held_to_the_smallest_window() {
+        let outcome = catch_up(on_fast_link(1, Config::default()).fill(240, 128 * KIB), 350, 0, 0);
+        assert!(outcome.seconds <= 10, "{outcome:?}");
+    }
+
+    #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
+    fn a_link_with_a_varying_delay_catches_up_under_load() {
+        let outcome = catch_up(on_fast_link(1, Config::default()), 0, 200, 2 * MIB);
+        assert!(outcome.seconds <= 20, "{outcome:?}");
+    }
+
+    #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
+    fn any_mix_catches_up_from_the_log_or_from_snapshots() {
+        for (lagging, log_gc_size_limit) in [(1, 72 * MIB), (4, 72 * MIB), (1, 2 * MIB), (4, MIB)] {
+            for (sync_ms, delay_ms, rate) in [(100, 100, 50), (500, 50, 50), (250, 0, 4), (150, 100, 3)] {
+                println!("{lagging} logs of {log_gc_size_limit} bytes, {sync_ms} and {delay_ms} ms, {rate} MiB/s");
+                let scenario =
+                    on_fast_link(lagging, Config { log_gc_size_limit, log_gc_ticks: 10, ..Config::default() });
+                let outcome = catch_up(Scenario { rate: rate * MIB, ..scenario }, sync_ms, delay_ms, 2 * MIB);
+                assert!(outcome.seconds <= 40, "{outcome:?}");
+            }
+        }
+    }
 }
 
 mod variants {

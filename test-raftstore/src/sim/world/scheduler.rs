@@ -71,7 +71,9 @@ impl SchedulerState {
     /// Like a real store, registers again if the scheduler does not know this incarnation.
     fn store_heartbeat(&mut self, stats: StoreStats, now_ms: u64) {
         let incarnation = self.starts.get(&stats.store_id).copied().unwrap_or_default();
-        let stats = StoreStats { incarnation, available: FREE_BYTES, ..stats };
+        // A store is busy while its disk is full.
+        let available = if stats.is_busy { 0 } else { FREE_BYTES };
+        let stats = StoreStats { incarnation, available, capacity: FREE_BYTES, ..stats };
         let refused = self.cluster.store_heartbeat(stats.clone(), now_ms).err();
         if matches!(refused, Some(Error::StoreRunsElsewhere { .. } | Error::UnknownStore { .. }))
             && self.register(stats.store_id, now_ms).is_ok()

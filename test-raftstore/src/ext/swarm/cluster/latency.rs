@@ -5,11 +5,14 @@
 //!
 //! Invariant L-SLOW: while the slowness lasts, every region elects a leader within ten sync times and round trips, plus
 //! the usual failover time, and then keeps serving writes. No store with a fast disk reports a slow one.
+//!
+//! Invariant L-CATCH-UP: when that store returns, it catches up although the slowness and the writes continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use proto::metapb::Region;
+use raftstore::region::peer_on_store;
 
 use super::stalled_disks::{allows_trial, leader_of, unhealthy_stores, write};
 use super::{Pace, note, now_ms};
@@ -27,6 +30,10 @@ const DRAIN_MS: u64 = 2_000;
 /// How many writes in a row each region must serve, all in one term unless the slowness is intermittent.
 const WRITES: u32 = 3;
 const WRITE_INTERVAL_MS: u64 = 500;
+/// The time to catch up on fast disks and links, which may include a snapshot's timeout.
+const CATCH_UP_MS: u64 = 30_000;
+/// How often a returning store must apply all that was committed when it last had, each within the election bound.
+const TARGETS: u32 = 3;
 /// How long stores may take to find their disks healthy again, after several relapses.
 const RECOVERY_MS: u64 = 180_000;
 
@@ -118,6 +125,9 @@ struct Writer {
     /// How many writes have succeeded, and the latest term.
     served: u32,
     term: u64,
+    /// The commit index that the returning store must apply next, and how many it has reached.
+    target: Option<u64>,
+    reached: u32,
 }
 
 impl Writer {
@@ -156,6 +166,10 @@ enum Phase {
         until_ms: u64,
     },
     Failover {
+        victim: u64,
+        since_ms: u64,
+    },
+    CatchUp {
         victim: u64,
         since_ms: u64,
     },
@@ -219,6 +233,32 @@ impl Latency {
         }
     }
 
+    fn catch_up_bound_ms(&self) -> u64 {
+        CATCH_UP_MS + u64::from(TARGETS) * self.slowness.election_bound_ms()
+    }
+
+    /// Returns whether the store has caught up in all its regions.
+    fn step_catch_up(&mut self, sim: &mut Simulation, store: u64, elapsed_ms: u64) -> Result<bool, Broken> {
+        let mut lagging = None;
+        for region in sim.newest_regions().iter().filter(|region| peer_on_store(region, store).is_some()) {
+            let writer = self.writers.entry(region.id).or_default();
+            writer.step(sim, region, false)?;
+            let commit = sim.view.region(region.id).map(|peer| peer.commit).max().unwrap_or(0);
+            let target = *writer.target.get_or_insert(commit);
+            if sim.view.region(region.id).any(|peer| peer.key.store == store && peer.applied >= target) {
+                (writer.target, writer.reached) = (None, writer.reached + 1);
+            }
+            lagging = lagging.or((writer.reached < TARGETS).then_some(region.id));
+        }
+        match lagging {
+            Some(region) if elapsed_ms > self.catch_up_bound_ms() => {
+                let problem = format!("{elapsed_ms} ms after its return, store {store} still lags in region {region}");
+                Err(Broken { id: "L-CATCH-UP", ..self.broken(problem) })
+            }
+            lagging => Ok(lagging.is_none()),
+        }
+    }
+
     fn broken(&self, problem: String) -> Broken {
         Broken { kind: FailureKind::Stuck, id: "L-SLOW", details: format!("{problem}, with {:?}", self.slowness) }
     }
@@ -256,8 +296,14 @@ impl Workload for Latency {
                 // A conf change that was pending may have left a region that needs the victim.
                 let is_over = !allows_trial(sim) || self.step_failover(sim, now_ms - since_ms)?;
                 if is_over {
-                    self.end_slowness(sim, Phase::Done);
+                    self.phase = Phase::CatchUp { victim, since_ms: now_ms };
                     sim.on_restart(victim, sim.stores[&victim].incarnation)?;
+                }
+            }
+            Phase::CatchUp { victim, since_ms } => {
+                let is_over = !allows_trial(sim) || self.step_catch_up(sim, victim, now_ms - since_ms)?;
+                if is_over {
+                    self.end_slowness(sim, Phase::Done);
                 }
             }
             _ => {}
@@ -278,7 +324,14 @@ impl Workload for Latency {
         let length_ms = log_uniform(&mut self.pace.rng, 20_000, 6);
         self.slowness = Slowness::draw(&mut self.pace.rng, sim);
         self.phase = Phase::Slow { until_ms: now_ms(sim) + length_ms };
-        Some(1_000 * (length_ms + DRAIN_MS + 2 * self.slowness.election_bound_ms() + RECOVERY_MS))
+        Some(
+            1_000
+                * (length_ms
+                    + DRAIN_MS
+                    + 2 * self.slowness.election_bound_ms()
+                    + self.catch_up_bound_ms()
+                    + RECOVERY_MS),
+        )
     }
 
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {

@@ -86,7 +86,9 @@ fn false_problem(sim: &Simulation) -> Option<String> {
         peers.is_some_and(|peers| peers.len() != sim.scheduler.wanted_replicas() || peers.iter().any(is_unfit))
     };
     let is_true = |problem: &HealthProblem| match (problem.kind, &problem.subject) {
-        (Kind::RegionRepairing | Kind::RegionUnderReplicated, Subject::Regions(ids)) => ids.iter().all(needs_repair),
+        (Kind::RegionRepairing | Kind::RegionUnderReplicated | Kind::RegionAtRisk, Subject::Regions(ids)) => {
+            ids.iter().all(needs_repair)
+        }
         (_, Subject::Store(id)) => sim.lost.contains_key(id),
         _ => false,
     };

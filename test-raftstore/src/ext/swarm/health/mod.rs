@@ -5,6 +5,7 @@
 
 mod epilogue;
 mod outage_check;
+mod stop_check;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,6 +33,7 @@ struct Reports {
     /// By store and incarnation.
     reporters: BTreeMap<(u64, u64), HealthReporter>,
     next_ms: u64,
+    stop_check: stop_check::StopCheck,
 }
 
 impl Workload for Reports {
@@ -40,14 +42,18 @@ impl Workload for Reports {
             return Ok(());
         }
         self.next_ms += TICK_MS;
+        let since = sim.scheduler.call(|cluster| cluster.report_mark()).unwrap_or_default();
         for store in sim.stores.values().filter(|store| sim.are_connected(Node::Store(store.id), Node::Scheduler)) {
             let Some(running) = &store.running else { continue };
             let reporter = self.reporters.entry((store.id, store.incarnation));
-            let report = reporter.or_insert_with(|| HealthReporter::new(store.id)).report(&running.parts.router);
+            let reporter = reporter.or_insert_with(|| HealthReporter::new(store.id));
+            let report = reporter.report(&running.parts.router);
+            let replicas = reporter.replicas(&running.parts.router, &report);
             // A rebuilt scheduler rejects the report until the store has registered again.
-            let _rejected = sim.scheduler.call(|cluster| cluster.report_health(report));
+            let _rejected =
+                sim.scheduler.call(|cluster| cluster.report_health(report).and(cluster.report_replicas(replicas)));
         }
         sim.scheduler.call(Cluster::tick_health);
-        Ok(())
+        self.stop_check.check(sim, since)
     }
 }

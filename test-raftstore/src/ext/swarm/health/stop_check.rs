@@ -1,0 +1,59 @@
+//! Invariant H-STOP: if the scheduler says that a store can stop, each of its regions has a quorum of other voters that
+//! run, and whose logs have all that was committed ten seconds ago.
+//!
+//! The logs are read from the replicas, not from the stores' reports.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftstore::membership::conf_state;
+use scheduler::ext::health::ReportMark;
+
+use crate::sim::driver::{Broken, Simulation};
+
+/// The lag of a current voter, plus the time for which a report counts, with a margin for slow ticks.
+const BOUND_SECONDS: usize = 10;
+
+#[derive(Default)]
+pub(super) struct StopCheck {
+    /// For each recent second, the oldest first: the commit index of each region.
+    commits: VecDeque<BTreeMap<u64, u64>>,
+}
+
+impl StopCheck {
+    /// Called every second, when the stores have reported after `since`.
+    pub(super) fn check(&mut self, sim: &Simulation, since: ReportMark) -> Result<(), Broken> {
+        let (regions, known) = (sim.newest_regions(), sim.scheduler.regions());
+        let commit = |id| sim.view.region(id).map(|peer| peer.commit).max().unwrap_or(0);
+        self.commits.push_back(regions.iter().map(|region| (region.id, commit(region.id))).collect());
+        let due = if self.commits.len() > BOUND_SECONDS { self.commits.pop_front() } else { None }.unwrap_or_default();
+        let can_stop = |id: &&u64| matches!(sim.scheduler.call(|it| it.stop_obstacle(&[**id], since)), Some(Ok(None)));
+        for &stopped in sim.stores.keys().filter(can_stop) {
+            // No answer can take into account a conf change whose heartbeat is still in flight.
+            for region in regions.iter().filter(|region| known.contains(region)) {
+                // A recovery from a majority loss gives up committed entries.
+                let index = due.get(&region.id).copied().filter(|_| sim.lost.is_empty()).unwrap_or(0);
+                let host =
+                    |voter: u64| region.peers.iter().find(|peer| peer.id == voter).map_or(0, |peer| peer.store_id);
+                let counts = |voter: &&u64| {
+                    let runs =
+                        sim.stores.get(&host(**voter)).is_some_and(|it| it.id != stopped && it.running.is_some());
+                    runs && sim.view.region(region.id).any(|peer| peer.peer == **voter && peer.last >= index)
+                };
+                let configuration = conf_state(region);
+                let needs_it = |voters: &Vec<u64>| {
+                    voters.iter().any(|voter| host(*voter) == stopped)
+                        && 2 * voters.iter().filter(counts).count() <= voters.len()
+                };
+                if needs_it(&configuration.voters) || needs_it(&configuration.voters_outgoing) {
+                    let details = format!(
+                        "the scheduler says that store {stopped} can stop, but region {} has no other quorum that \
+                         runs and has index {index}",
+                        region.id
+                    );
+                    return Err(Broken::safety("H-STOP", details));
+                }
+            }
+        }
+        Ok(())
+    }
+}
