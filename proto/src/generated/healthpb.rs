@@ -31,12 +31,15 @@ pub struct ReportHealthResponse {
 pub struct ReplicaReport {
     #[prost(uint64, tag = "1")]
     pub store_id: u64,
-    /// By store: the regions in which it is a current voter. The sender's own entry lists all regions that the report covers.
+    /// By store: the regions in which its replica is current. The sender's own entry lists all regions that the report covers.
     #[prost(btree_map = "uint64, message", tag = "2")]
     pub current: ::prost::alloc::collections::BTreeMap<u64, RegionIds>,
     /// The sender is short of disk space, so a quorum that needs it would reject writes.
     #[prost(bool, tag = "3")]
     pub lacks_space: bool,
+    /// The regions in which the sender's own replica is seconds behind in applying its log, so that it could not lead soon.
+    #[prost(uint64, repeated, tag = "4")]
+    pub unapplied: ::prost::alloc::vec::Vec<u64>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

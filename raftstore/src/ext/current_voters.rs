@@ -1,7 +1,8 @@
 //! Tracks which of a leader's voters are current, so that the scheduler knows which stores a region can do without.
 //!
 //! A voter is current if its log has all that was committed a few seconds ago. An entry count would not do: a busy
-//! region commits thousands in a round trip, and a hundred large ones can take a minute.
+//! region commits thousands in a round trip, and a hundred large ones can take a minute. Learners are included, because
+//! they may be about to vote.
 //!
 //! Owner: the peer, which publishes the result for the health report. Invariant: a voter is listed only after it has
 //! acknowledged those entries to this leader.
@@ -11,7 +12,7 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-use proto::metapb::{self, PeerRole};
+use proto::metapb;
 use storage::Engine;
 
 use crate::peer::Peer;
@@ -71,7 +72,7 @@ impl<E: Engine> Peer<E> {
         let (tracker, index) = (self.node.raft.tracker(), index.max(self.node.store().truncated().index));
         let is_current = |peer: &&metapb::Peer| {
             let has_entries = || tracker.get(peer.id).is_some_and(|progress| progress.matched >= index);
-            peer.id == self.peer.id || peer.role() != PeerRole::Learner && has_entries()
+            peer.id == self.peer.id || has_entries()
         };
         let stores = self.region.peers.iter().filter(is_current).map(|peer| peer.store_id);
         if !stores.clone().eq(self.ext.current_voters.stores.iter().copied()) {

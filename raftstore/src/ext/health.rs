@@ -13,7 +13,10 @@ use raft_core::Role;
 use storage::Engine;
 
 use super::disk::{DiskCondition, DiskState};
-use crate::{batch::Router, region::has_quorum_without};
+use crate::{batch::Router, peer::PeerStatus, region::has_quorum_without};
+
+/// A replica lags if it has not applied what it knew to be committed this many reports ago.
+const APPLY_REPORTS: usize = 3;
 
 /// Builds the reports of one store.
 #[derive(Debug)]
@@ -21,12 +24,14 @@ pub struct HealthReporter {
     store_id: u64,
     /// The applied index of each region that the store led at the last report.
     applied: BTreeMap<u64, u64>,
+    /// For the last reports, the oldest first: by region, the commit index if it was not applied.
+    unapplied: [BTreeMap<u64, u64>; APPLY_REPORTS + 1],
 }
 
 impl HealthReporter {
     /// A reporter for a store that has just started.
     pub fn new(store_id: u64) -> Self {
-        Self { store_id, applied: BTreeMap::new() }
+        Self { store_id, applied: BTreeMap::new(), unapplied: Default::default() }
     }
 
     /// The next report. The driver asks for one every second.
@@ -42,7 +47,9 @@ impl HealthReporter {
         };
         // While the pollers are blocked, the published statuses prove nothing.
         let Some(frozen) = router.meta().ext.last_tick.take() else { return report };
-        for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {
+        let statuses = router.statuses();
+        self.track_unapplied(&statuses);
+        for leader in statuses.into_iter().filter(|status| status.role == Role::Leader) {
             let (region, id) = (&leader.region, leader.region.id);
             self.applied.insert(id, leader.applied);
             // A leader that is awake steps down when it loses its quorum. A hibernating one does not notice.
@@ -60,10 +67,19 @@ impl HealthReporter {
         report
     }
 
+    fn track_unapplied(&mut self, statuses: &[PeerStatus]) {
+        let behind =
+            BTreeMap::from_iter(statuses.iter().filter(|it| it.applied < it.commit).map(|it| (it.region.id, it)));
+        self.unapplied.rotate_left(1);
+        self.unapplied[APPLY_REPORTS] = behind.iter().map(|(id, status)| (*id, status.commit)).collect();
+        self.unapplied[0].retain(|id, commit| behind.get(id).is_some_and(|status| status.applied < *commit));
+    }
+
     /// The current voters of the regions that `health`, the latest report, confirms as serving.
     pub fn replicas<E: Engine>(&self, router: &Router<E>, health: &StoreHealth) -> ReplicaReport {
         let mut report = ReplicaReport::default();
         (report.store_id, report.lacks_space) = (self.store_id, router.disk().state() != DiskState::Normal);
+        report.unapplied.extend(self.unapplied[0].keys());
         let (unheard, published) = (router.unheard_stores(), router.meta().ext.current_voters.lock());
         for region_id in &health.serving_regions {
             // An idle leader does not notice that a follower has stopped.

@@ -68,6 +68,8 @@ struct Faults {
 pub(crate) struct Attempts {
     /// Its term and target. If that term has not ended, the attempt has not succeeded.
     last: (u64, u64),
+    /// How many attempts in a row could not begin, usually because the target lagged at that moment.
+    rejections: usize,
     /// The earliest tick for the next call of [`Peer::escape_fault`] to act.
     next_escape: u64,
 }
@@ -94,12 +96,16 @@ impl<E: Engine> Peer<E> {
                 Reason::Requested(_) => faults <= own,
             };
             let is_untried = self.ext.transfers.last != (self.leadership.term, id);
+            // A brief lag is no reason to prefer a faulty voter.
+            let may_succeed =
+                is_untried || (1..self.context.config.election_ticks).contains(&self.ext.transfers.rejections);
             // A silent store reports no faults.
             let responds = progress.state == ProgressState::Replicate && !self.is_on_silent_store(id);
             let log = (!self.is_on_lagging_store(id), progress.matched);
             // When a whole store gives up its leaderships, this spreads them over equally good successors.
             let spread = salt.map(|region_id| peer.store_id ^ region_id);
-            is_eligible.then_some((id, (is_untried, responds, Reverse(faults), log, spread)))
+            is_eligible
+                .then_some((id, (!faults.is_hung, may_succeed, responds, Reverse(faults), is_untried, log, spread)))
         });
         ranked.max_by_key(|(_, rank)| *rank).map(|(id, _)| id)
     }
@@ -129,10 +135,12 @@ impl<E: Engine> Peer<E> {
     /// Starts a transfer, and remembers the target so that the next attempt prefers another one. Returns whether it
     /// has started.
     pub(in crate::ext) fn try_successor(&mut self, to: u64) -> bool {
-        self.ext.transfers.last = (self.leadership.term, to);
+        let (term, _) = std::mem::replace(&mut self.ext.transfers.last, (self.leadership.term, to));
+        let rejections = if term == self.leadership.term { self.ext.transfers.rejections } else { 0 };
         // The writes that have already arrived get into the log before it closes.
         self.propose_waiting_writes();
         let started = self.begin_transfer(to);
+        self.ext.transfers.rejections = if started.is_ok() { 0 } else { rejections + 1 };
         if let Err(error) = &started {
             debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error);
         }

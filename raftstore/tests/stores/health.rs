@@ -101,3 +101,21 @@ fn a_hibernating_leader_counts_no_follower_that_has_stopped() {
     assert!(router.statuses()[0].asleep);
     assert_eq!(current_voters(&cluster, leader, &router).len(), 2);
 }
+
+#[test]
+fn a_follower_reports_entries_that_it_has_not_applied_for_seconds() {
+    let (mut cluster, leader, _) = cluster();
+    let (follower, id) = (leader % 3 + 1, cluster.regions[0].id);
+    let parts = cluster.store(follower).parts.as_mut().unwrap();
+    let (router, workers) = (parts.router.clone(), std::mem::take(&mut parts.apply_workers));
+    let mut reporter = HealthReporter::new(follower);
+    let mut is_named = |cluster: &mut Cluster| {
+        cluster.tick(20);
+        let health = reporter.report(&router);
+        reporter.replicas(&router, &health).unapplied.contains(&id)
+    };
+    cluster.must_put("a", "1");
+    assert_eq!([(); 4].map(|()| is_named(&mut cluster)), [false, false, false, true]);
+    cluster.store(follower).parts.as_mut().unwrap().apply_workers = workers;
+    assert!(!is_named(&mut cluster));
+}

@@ -156,3 +156,20 @@ fn every_reason_for_a_transfer_prefers_a_store_with_disk_space() {
         }
     }
 }
+
+#[test]
+fn a_shutdown_waits_briefly_for_a_healthy_follower_that_lags() {
+    for (lag_ticks, is_awaited) in [(3, true), (20, false)] {
+        let (mut cluster, leader, [full, healthy]) = cluster();
+        cluster.store(full).parts.as_ref().unwrap().router.disk().report(128 << 20, 256 << 20);
+        cluster.tick(FIVE_SECONDS);
+        cluster.lost = Box::new(move |it| it.to_peer.unwrap().store_id == healthy && it.message.is_some());
+        (0..130).for_each(|_| cluster.must_put("k", "v"));
+        let region = cluster.regions[0].id;
+        cluster.store(leader).parts.as_ref().unwrap().router.hand_over(region, Box::new(|| ()));
+        cluster.tick(lag_ticks);
+        cluster.lost = Box::new(|_| false);
+        cluster.tick(20);
+        assert_eq!(cluster.leader(), Some(if is_awaited { healthy } else { full }));
+    }
+}

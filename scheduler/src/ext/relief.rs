@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::operatorpb::Schedule;
 use storage::Engine;
 
 use super::health::TICK_MS;
@@ -13,27 +14,45 @@ use crate::state::placement::balance_leaders::voters;
 use crate::state::placement::view::{Health, Store, View, weight};
 use crate::state::{Author, Cluster, Decision, OperatorKind, RegionInfo, ReplicaState};
 
-/// For how many milliseconds each store's disk or links have been faulty without a break.
+/// How often the wait for a store's relief may quadruple.
+const MAX_BACKOFFS: u32 = 4;
+
+/// The faults of the stores' disks and links, by store.
 #[derive(Debug, Default)]
-pub(super) struct FaultTimes(BTreeMap<u64, u64>);
+pub(super) struct FaultTimes(BTreeMap<u64, FaultTime>);
+
+#[derive(Debug, Default)]
+struct FaultTime {
+    /// For how long the store has been faulty without a break.
+    lasted_ms: u64,
+    /// Its earlier faults that led to relief. A fault may only show under load, and so return with the replicas.
+    earlier: u32,
+}
+
+impl FaultTime {
+    fn is_due(&self, schedule: &Schedule) -> bool {
+        self.lasted_ms / 1000 >= schedule.max_store_down_seconds << (2 * self.earlier.min(MAX_BACKOFFS))
+    }
+}
 
 impl<E: Engine> Cluster<E> {
     /// Called at every tick of the health model.
     pub(super) fn tick_relief(&mut self) {
-        let ids = self.stores.iter().map(|store| store.meta.id);
-        let faulty =
-            ids.filter(|id| self.is_reporting(*id) && self.disk_veto(*id).or(self.network_veto(*id)).is_some());
-        let times = faulty.map(|id| (id, self.ext.fault_times.0.get(&id).unwrap_or(&0) + TICK_MS));
-        self.ext.fault_times.0 = times.collect();
+        for id in self.stores.iter().map(|store| store.meta.id) {
+            let is_faulty = self.is_reporting(id) && self.disk_veto(id).or(self.network_veto(id)).is_some();
+            let time = self.ext.fault_times.0.entry(id).or_default();
+            time.earlier += u32::from(!is_faulty && time.is_due(&self.schedule));
+            time.lasted_ms = if is_faulty { time.lasted_ms + TICK_MS } else { 0 };
+        }
     }
 }
 
 /// Why a store's replicas should leave it, as the end of a sentence.
 pub(super) fn reason(view: &View<'_>, store: &Store<'_>) -> Option<&'static str> {
-    let faulty_seconds = view.ext.fault_times.0.get(&store.id).map_or(0, |time_ms| time_ms / 1000);
+    let has_lasting_fault = view.ext.fault_times.0.get(&store.id).is_some_and(|time| time.is_due(view.schedule));
     match store.health {
         Health::Up if view.is_short_of_space(store, 0) => Some("is short of disk space"),
-        Health::Up if faulty_seconds >= view.schedule.max_store_down_seconds => store.replica_veto(),
+        Health::Up if has_lasting_fault => store.replica_veto(),
         _ => None,
     }
 }
@@ -44,11 +63,8 @@ pub(super) fn target<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'
     let is_possible = |store: &&Store<'_>| {
         // Its last heartbeat does not show the replicas that are on their way.
         let incoming_bytes = (weight(region) << 20).saturating_mul(u64::from(store.incoming) + 1);
-        store.health == Health::Up
-            && store.has_space_for(region)
+        view.obstacle(region, store).is_none()
             && !view.is_short_of_space(store, incoming_bytes)
-            && store.replica_veto().is_none()
-            && region.meta.peers.iter().all(|peer| peer.store_id != store.id)
             && near(store) <= near(from)
     };
     let rank =
@@ -65,7 +81,9 @@ pub(super) fn decide(view: &mut View<'_>, decisions: &mut Vec<Decision>) {
 }
 
 fn next<'a>(view: &View<'a>) -> Option<(&'a RegionInfo, Decision)> {
-    let mut sources = view.stores().filter(|_| view.schedule.balance_regions);
+    let mut sources = view
+        .stores()
+        .filter(|store| view.schedule.balance_regions && store.outgoing < view.schedule.replicas_at_a_time);
     // A full leader may be unable to generate the snapshot, so its eviction goes first.
     let awaits_eviction = |region: &RegionInfo| {
         let leader = region.leader.and_then(|leader| view.store(leader.store_id));

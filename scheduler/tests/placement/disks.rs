@@ -107,3 +107,30 @@ fn replicas_leave_a_store_whose_fault_lasts() {
         world.run_until(90, |world| replicas(&world.park) == [2, 2, 0, 2]);
     }
 }
+
+#[test]
+fn a_fault_that_returns_with_the_replicas_moves_them_less_and_less_often() {
+    let mut world = Faulty::new(4, 3, true, &[(3, SlowDisk)]);
+    world.run_until(120, |world| replicas(&world.park)[2] == 0);
+    world.faults.clear();
+    world.run(30);
+    world.faults.insert(3, SlowDisk);
+    world.run(150);
+    assert_eq!(replicas(&world.park)[2], 1);
+    world.run_until(40, |world| replicas(&world.park)[2] == 0);
+}
+
+#[test]
+fn a_target_is_not_overfilled_between_its_heartbeats() {
+    let mut park = Park::new(3, 4, &vec![vec![1, 2, 3]; 20]);
+    park.regions.values_mut().for_each(|region| region.approximate_size = 100 << 20);
+    park.disks = [(1, (10, 6)), (2, (10, 6)), (3, (10, 10)), (4, (10, 8))].into();
+    park.round();
+    let mut park = park.on();
+    for _ in 0..100 {
+        park.now_ms += 10;
+        park.look();
+        (1..=20).for_each(|region| park.region_reports(region));
+    }
+    assert_eq!(replicas(&park)[3], 10);
+}

@@ -5,6 +5,7 @@ use proto::healthpb::StoreHealth;
 use proto::metapb::PeerRole;
 use proto::pdpb::StoreStats;
 use scheduler::ext::health::{Kind, ReportMark, Subject};
+use scheduler::state::OperatorKind;
 
 use crate::faulty::Fault::*;
 use crate::faulty::Faulty;
@@ -101,12 +102,14 @@ fn leaders_of_an_earlier_release_are_judged_by_their_heartbeats() {
     {
         park.catching_up = catching_up.into_iter().collect();
         park.round();
+        let since = park.cluster.report_mark();
         let report = StoreReport { store_id: 1, format: proto::format::SIXTH, unheard_stores, ..Default::default() };
         park.cluster.report_store(report).unwrap();
         park.cluster
             .report_health(StoreHealth { store_id: 1, serving_regions: vec![1], ..Default::default() })
             .unwrap();
-        assert_eq!(park.cluster.stop_obstacle(&[2], park.cluster.report_mark()).unwrap().is_none(), can_stop);
+        assert_eq!(park.cluster.stop_obstacle(&[2], since).unwrap().is_none(), can_stop);
+        assert!(park.cluster.stop_obstacle(&[2], park.cluster.report_mark()).unwrap().is_some(), "it may have crashed");
     }
 }
 
@@ -159,4 +162,35 @@ fn a_store_does_not_wait_for_a_repair_that_cannot_reach_it() {
         world.run(15);
         assert!(is_ready(&world, 4) && obstacle(&mut world, &[1]).is_some(), "{cause}");
     }
+}
+
+#[test]
+fn a_survivor_does_not_wait_for_the_repair_of_other_regions() {
+    let mut park = Park::new(3, 5, &[vec![1, 2, 5], vec![2, 3, 5]]);
+    park.alive.remove(&5);
+    park.wait(60);
+    park.cluster.declare_store_lost(5, park.now_ms).unwrap();
+    let park = park.on();
+    assert_eq!([1, 4].map(|store| park.cluster.ready_obstacle(store).unwrap().is_none()), [true, false]);
+}
+
+#[test]
+fn the_remaining_voters_must_hear_each_other() {
+    let mut world = Faulty::new(3, 1, false, &[]);
+    world.run(2);
+    let report =
+        StoreReport { store_id: 2, format: proto::format::CURRENT, unheard_stores: vec![3], ..Default::default() };
+    world.park.cluster.report_store(report).unwrap();
+    let can_stop = |store| world.park.cluster.stop_obstacle(&[store], ReportMark::default()).unwrap().is_none();
+    assert_eq!([1, 2, 3].map(can_stop), [false, true, true]);
+}
+
+#[test]
+fn the_voters_that_a_move_is_about_to_leave_need_a_quorum_too() {
+    let mut park = Park::new(3, 4, &[vec![1, 2, 3]]);
+    park.cluster.add_operator(1, OperatorKind::MovePeer { from: 3, to: 4 }, park.now_ms).unwrap();
+    (0..3).for_each(|_| park.round());
+    assert_eq!(park.cluster.regions().get(1).unwrap().meta.peers[3].role(), PeerRole::Learner);
+    let can_stop = |stores| park.cluster.stop_obstacle(stores, ReportMark::default()).unwrap().is_none();
+    assert_eq!([&[][..], &[3, 4], &[1, 4]].map(can_stop), [true, true, false]);
 }

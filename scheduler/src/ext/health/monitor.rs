@@ -93,6 +93,7 @@ impl<E: Engine> Cluster<E> {
     /// The store is unknown or was removed.
     pub fn report_health(&mut self, mut report: StoreHealth) -> Result<()> {
         self.stores.get_live(report.store_id)?;
+        self.report_for_earlier_release(report.store_id)?;
         report.serving_regions.sort_unstable();
         report.read_only_regions.sort_unstable();
         self.ext.monitor.contacts.insert(report.store_id, Contact { report: Some(report), ..Contact::default() });

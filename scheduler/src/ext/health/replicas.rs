@@ -72,12 +72,20 @@ impl<E: Engine> Cluster<E> {
     pub fn report_replicas(&mut self, mut report: ReplicaReport) -> Result<()> {
         self.stores.get_live(report.store_id)?;
         report.current.values_mut().for_each(|regions| regions.ids.sort_unstable());
+        report.unapplied.sort_unstable();
         let (at_ms, reports) = (self.ext.monitor.now_ms, &mut self.ext.monitor.replicas);
         reports.latest.0 += 1;
         let kept = reports.by_store.entry(report.store_id).or_default();
         kept.truncate(KEPT_REPORTS - 1);
         kept.push_front(Received { report, mark: reports.latest, at_ms });
         Ok(())
+    }
+
+    /// A store of an earlier release shows only by its health reports that it still runs.
+    pub(super) fn report_for_earlier_release(&mut self, store_id: u64) -> Result<()> {
+        let mut report = ReplicaReport::default();
+        (report.store_id, report.lacks_space) = (store_id, is_full(self.stores.get(store_id)?));
+        if self.sends_replica_reports(store_id) { Ok(()) } else { self.report_replicas(report) }
     }
 
     /// The mark of the latest report.
@@ -100,9 +108,11 @@ impl<E: Engine> Cluster<E> {
         })
     }
 
-    /// Whether a voter's log keeps up with its leader's.
+    /// Whether a voter keeps up with its leader, in receiving and in applying entries.
     pub(super) fn keeps_up(&self, evidence: Evidence<'_>, region: &RegionInfo, peer: &Peer) -> bool {
+        let own = self.ext.monitor.replicas.of(peer.store_id).next();
         match evidence {
+            _ if own.is_some_and(|own| own.report.unapplied.binary_search(&region.id()).is_ok()) => false,
             Evidence::Report(report) => lists(report, peer.store_id, region),
             Evidence::Heartbeat => {
                 let is_unheard = |leader: Peer| self.is_unheard(leader.store_id, peer.store_id) == Some(true);
@@ -122,7 +132,6 @@ impl<E: Engine> Cluster<E> {
             _ if !self.is_reporting(id) || since.is_some_and(is_overdue) => "does not report",
             _ if self.disk_condition(id) == DiskCondition::Hung => "has a hung disk",
             _ if latest.map_or_else(|| is_full(store), |it| it.report.lacks_space) => "has no disk space",
-            _ if self.ext.monitor.badly_linked.contains(&id) => "has broken links",
             _ => return None,
         })
     }

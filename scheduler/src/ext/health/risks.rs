@@ -54,8 +54,9 @@ impl<E: Engine> Cluster<E> {
             redundancy.is_at_risk(evidence, region).then(|| before.and_then(|it| it.at_risk_ms).unwrap_or(now_ms));
         let lagging = region.voters().filter(|voter| !self.keeps_up(evidence, region, voter)).map(|it| it.store_id);
         let with_start = |id| (id, before.and_then(|it| it.lagging_ms.get(&id)).copied().unwrap_or(now_ms));
-        let lagging_ms =
-            BTreeMap::from_iter(lagging.filter(|id| redundancy.fault(region, *id).is_none()).map(with_start));
+        let is_unexplained =
+            |id: &u64| redundancy.fault(region, *id).is_none() && !self.ext.monitor.badly_linked.contains(id);
+        let lagging_ms = BTreeMap::from_iter(lagging.filter(is_unexplained).map(with_start));
         (at_risk_ms.is_some() || !lagging_ms.is_empty()).then_some(Risk { at_risk_ms, lagging_ms })
     }
 
@@ -63,13 +64,13 @@ impl<E: Engine> Cluster<E> {
         let (view, redundancy) = (self.view(), Redundancy::of(self, None));
         let has_lasted = |since_ms: u64| self.ext.monitor.now_ms >= since_ms + GRACE_MS;
         let (mut at_risk, mut lagging) = (Vec::new(), BTreeMap::<u64, Vec<u64>>::new());
-        for region in self.ext.monitor.risks.0.keys().filter_map(|id| self.regions.get(*id)) {
-            let Some(risk) = self.assess_risk(&redundancy, region) else { continue };
+        for (region, risk) in self.ext.monitor.risks.0.iter().filter_map(|(id, it)| Some((self.regions.get(*id)?, it)))
+        {
             // Unlike a restart, a rebuild is not over in a moment.
             if risk.at_risk_ms.is_some_and(|since_ms| has_lasted(since_ms) || view.lacks_replica(region)) {
                 at_risk.push(region);
             }
-            for (store_id, _) in risk.lagging_ms.into_iter().filter(|(_, since_ms)| has_lasted(*since_ms)) {
+            for (&store_id, _) in risk.lagging_ms.iter().filter(|(_, since_ms)| has_lasted(**since_ms)) {
                 lagging.entry(store_id).or_default().push(region.id());
             }
         }

@@ -44,6 +44,11 @@ impl Operators {
         self.running.iter().map(|(region_id, operator)| (*region_id, operator))
     }
 
+    /// The last operators that have ended, the newest first, with their regions.
+    pub(crate) fn ended(&self) -> impl Iterator<Item = (u64, &Operator)> {
+        self.ended.iter().rev().map(|(region_id, operator)| (*region_id, operator))
+    }
+
     /// Makes the region's operator send its current step again.
     pub(crate) fn resend_step(&mut self, region_id: u64) {
         self.running.entry(region_id).and_modify(|operator| operator.last_step = None);
@@ -177,8 +182,7 @@ impl<E: Engine> Cluster<E> {
 
     /// All operators that run, and the last ones that have ended, the newest first; with their regions.
     pub fn operators(&self) -> impl Iterator<Item = (u64, &Operator)> {
-        let ended = self.operators.ended.iter().rev().map(|(region_id, operator)| (*region_id, operator));
-        self.operators.running().chain(ended)
+        self.operators.running().chain(self.operators.ended())
     }
 }
 

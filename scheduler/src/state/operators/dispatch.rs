@@ -114,11 +114,11 @@ impl<E: Engine> Cluster<E> {
         // A leader rejects a successor with a worse disk than its own.
         let has_bad_disk =
             |store: &StoreInfo| is_full(store) || self.veto(store).is_some_and(|it| it.transfer_error.is_some());
-        let has_successor =
-            region.voters().any(|peer| !leads(region, peer) && !self.stores.get(peer.store_id).is_ok_and(has_bad_disk));
+        let followers = region.voters().filter(|peer| !leads(region, peer));
+        let is_any_rejected = followers.filter_map(|peer| self.stores.get(peer.store_id).ok()).any(has_bad_disk);
         let step = step_avoiding(&|store| !store.may_lead() || votes(store.meta.id) && is_unfit(store))
-            .or_else(|| operator.early_promotion(region).filter(|_| !has_successor))
             .or_else(|| step_avoiding(&|store| !store.may_lead() || votes(store.meta.id) && has_bad_disk(store)))
+            .or_else(|| operator.early_promotion(region).filter(|_| is_any_rejected))
             .or_else(|| step_avoiding(&|store| !store.may_lead()))
             .unwrap_or(step);
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };

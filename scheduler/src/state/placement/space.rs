@@ -4,8 +4,10 @@
 //! loses replicas, and at last *full* and loses its leaders. The gap between the first two keeps replicas from coming
 //! back. Above a fixed minimum, those two apply only while another store has much more space.
 
-use super::view::{Store, View};
-use crate::state::{RegionInfo, StoreInfo};
+use storage::Engine;
+
+use super::view::{Store, View, weight};
+use crate::state::{Cluster, RegionInfo, StoreInfo};
 
 /// The free space that a store must keep after it has received a replica.
 pub(crate) const SPARE_BYTES: u64 = 1 << 30;
@@ -27,8 +29,19 @@ pub(super) fn capacity(store: &StoreInfo) -> u64 {
     })
 }
 
+impl<E: Engine> Cluster<E> {
+    /// The free bytes of a store's last heartbeat, without the replicas that it has received since.
+    pub(super) fn available_on(&self, store: &StoreInfo) -> u64 {
+        let ended =
+            self.operators.ended().take_while(|(_, operator)| Some(operator.ended_ms) > store.last_heartbeat_ms);
+        let added = ended.filter(|(_, operator)| operator.kind.added_store() == Some(store.meta.id));
+        let mebibytes: u64 = added.filter_map(|(region_id, _)| self.regions.get(region_id)).map(weight).sum();
+        store.stats.as_ref().map_or(0, |stats| stats.available.saturating_sub(mebibytes << 20))
+    }
+}
+
 impl Store<'_> {
-    pub(crate) fn has_space_for(&self, region: &RegionInfo) -> bool {
+    pub(super) fn has_space_for(&self, region: &RegionInfo) -> bool {
         self.available >= SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20)
     }
 

@@ -53,7 +53,7 @@ impl Health {
 pub(crate) struct Store<'a> {
     pub(crate) id: u64,
     pub(crate) health: Health,
-    /// Free bytes, as it has reported.
+    /// Its free bytes.
     pub(super) available: u64,
     /// The bytes of its disk that it may use; 0 if unknown.
     pub(crate) capacity: u64,
@@ -153,7 +153,7 @@ impl<E: Engine> Cluster<E> {
             let seen = Store {
                 id,
                 health: Health::of(store, max_down_ms),
-                available: store.stats.as_ref().map_or(0, |stats| stats.available),
+                available: self.available_on(store),
                 capacity: capacity(store),
                 weight: load.weight(),
                 padding: 0,
@@ -283,7 +283,9 @@ impl<'a> View<'a> {
             Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => {
                 Some("already has a replica")
             }
-            Health::Up if !store.has_space_for(region) || self.is_crowded(store) => Some("has too little disk space"),
+            Health::Up if !store.has_space_for(region) || self.is_short_of_space(store, weight(region) << 20) => {
+                Some("has too little disk space")
+            }
             Health::Up => store.replica_veto(),
             Health::Disconnected => Some("is disconnected"),
             Health::Offline => Some("is being removed"),
@@ -295,10 +297,13 @@ impl<'a> View<'a> {
     /// The best store for a new replica, which replaces the one on `leaving`, if any. It prefers the lowest proximity,
     /// then a store below its incoming limit, then the lowest weight.
     pub(crate) fn best_target(&self, region: &RegionInfo, leaving: Option<u64>) -> Option<&Store<'a>> {
+        // Only a better failure domain is worth the space of a crowded store.
+        let near = |store: &Store<'_>| self.proximity(region, store, leaving);
+        let is_farther =
+            |store: &Store<'_>| leaving.and_then(|id| self.store(id)).is_none_or(|from| near(store) < near(from));
         let places = self.stores.values().filter(|store| self.obstacle(region, store).is_none());
-        places.min_by_key(|store| {
-            (self.proximity(region, store, leaving), self.is_at_incoming_limit(store.id), store.weight)
-        })
+        let places = places.filter(|store| !self.is_crowded(store) || is_farther(store));
+        places.min_by_key(|store| (near(store), self.is_at_incoming_limit(store.id), store.weight))
     }
 
     /// Like [`View::best_target`], for a replica that is missing. A store that works matters more than its failure
@@ -392,7 +397,8 @@ impl<'a> View<'a> {
             })
         };
         (to.weight + weight(region)) * count > sum
-            && up().any(|store| store.weight < to.weight && could_relieve_source_later(store))
+            && up()
+                .any(|store| store.weight < to.weight && !self.is_crowded(store) && could_relieve_source_later(store))
     }
 
     /// Whether the region's traffic reaches `hot-region-keys`.
