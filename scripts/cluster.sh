@@ -195,20 +195,18 @@ running_members() {
 
 # Starts one member in the background, in a session of its own, so that Ctrl-C here does not reach it.
 launch() {
-  local member=$1 address command pid flags other
+  local member=$1 address command pid flags
   set_flags "${member%-*}"
   address=127.0.0.1:$(port_of "$member")
   if is_scheduler "$member"; then
     command=("$binaries/tinykv-scheduler" --name "$member" --addr "$address" --max-replicas $((STORES < 3 ? STORES : 3)))
-    # Who has no data joins the others. Only the first one founds a cluster, and not if there is one.
-    for other in $(schedulers); do
-      if [[ $other != "$member" && ($member != scheduler || -n $(pid_of "$other")) ]]; then command+=(--join "127.0.0.1:$(port_of "$other")"); fi
-    done
+    command+=(--initial-schedulers "$(scheduler_addresses)")
   else
     command=("$binaries/tinykv-server" --addr "$address" --status-addr "127.0.0.1:$(status_port_of "$member")"
       --scheduler "$(scheduler_addresses)")
   fi
-  setsid "${command[@]}" "${flags[@]}" --data-dir "$DATA/$member" </dev/null >>"$(log_of "$member")" 2>&1 9>&- &
+  # The stores share any container, so none may size itself to the whole of it.
+  TINYKV_MEMORY_LIMIT=${TINYKV_MEMORY_LIMIT:-1GiB} setsid "${command[@]}" "${flags[@]}" --data-dir "$DATA/$member" </dev/null >>"$(log_of "$member")" 2>&1 9>&- &
   pid=$!
   printf '%s %s\n' "$pid" "$(start_time "$pid")" >"$DATA/run/$member.pid"
   # Until the program has replaced the shell in the new process, nobody could tell that it is ours.

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use logging::Format;
+use logging::{Format, supervisor};
 use prost::Message;
 use proto::Extended;
-use scheduler::shell::config::{Flags, Settings};
+use scheduler::shell::config::{Flags, InitialSchedulers, Settings};
 use scheduler::shell::{Error, Result, process, restore_from};
 use scheduler::state::LocationLabels;
 
@@ -21,6 +21,10 @@ use scheduler::state::LocationLabels;
 struct Arguments {
     #[command(flatten)]
     flags: Flags,
+    /// Comma-separated advertised addresses of all schedulers, the same on each. The first creates the cluster once all
+    /// others have responded that they are empty; otherwise this acts like --join.
+    #[arg(long, value_name = "HOST:PORT")]
+    initial_schedulers: Option<InitialSchedulers>,
     /// Comma-separated store labels that name failure domains, the widest first [default: zone,rack,host].
     #[arg(long, value_name = "KEYS")]
     location_labels: Option<LocationLabels>,
@@ -35,7 +39,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     logging::block_sighup();
-    let arguments: Arguments = program::parse_flags!();
+    let arguments: Arguments = program::parse_flags!(logging::report_verbatim);
     let mut format = arguments.log_format.unwrap_or_default();
     let outcome = match arguments.restore_into {
         Some(directory) => restore_from_stdin(&directory).map_err(|error| (1, format!("--restore-into: {error}"))),
@@ -45,6 +49,9 @@ fn main() -> ExitCode {
                 settings.log_format = format;
                 if let Some(labels) = arguments.location_labels {
                     settings.location_labels = labels;
+                }
+                if let Some(schedulers) = arguments.initial_schedulers {
+                    settings.initial_schedulers = schedulers;
                 }
                 run(&arguments.flags, settings)
             })
@@ -71,5 +78,6 @@ fn run(flags: &Flags, settings: Settings) -> Result<()> {
         print!("{}", settings.to_toml()?);
         return Ok(());
     }
+    supervisor::init("tinykv-scheduler", settings.log_format, supervisor::STOP_LIMIT);
     process::run_with(settings)
 }

@@ -19,6 +19,8 @@ mod locks;
 mod merges;
 mod operators;
 mod output;
+#[cfg(feature = "rocksdb")]
+mod owner;
 mod raw;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod recover;

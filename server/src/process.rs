@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use logging::supervisor;
 use slog::{Logger, info};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -65,7 +66,8 @@ pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
         .build()
         .map_err(|e| Error::Serve { server: "async runtime", reason: e.to_string() })?;
     let asked_to_stop = Arc::new(AtomicBool::new(false));
-    let result = runtime.block_on(serve(settings, standalone, &log, asked_to_stop.clone()));
+    let result = runtime.block_on(serve(settings, standalone, &log, &asked_to_stop));
+    supervisor::stopping();
     // Not in the background: a task may hold an engine, which must be closed before the process takes itself apart.
     runtime.shutdown_timeout(TASKS_END);
     #[cfg(feature = "rocksdb")]
@@ -77,7 +79,8 @@ pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
     {
         slog::warn!(log, "restarting to repair a corrupted engine"; "error" => %error);
         drop(output);
-        return Err(begin_anew());
+        // A signal may have arrived during the wait for the log.
+        return if asked_to_stop.load(Ordering::Relaxed) { result } else { Err(begin_anew()) };
     }
     match &result {
         Ok(()) => info!(log, "stopped"),
@@ -99,16 +102,18 @@ fn begin_anew() -> Error {
     Error::Io { action: "run", path: program, source }
 }
 
-async fn serve(settings: &Settings, standalone: bool, log: &Logger, asked_to_stop: Arc<AtomicBool>) -> Result<()> {
+async fn serve(settings: &Settings, standalone: bool, log: &Logger, asked_to_stop: &Arc<AtomicBool>) -> Result<()> {
     // Taken before the start, so that a signal during it is not lost.
     let (mut term, mut int) = (listen_for(SignalKind::terminate())?, listen_for(SignalKind::interrupt())?);
+    record_stop_signals(asked_to_stop)?;
     info!(log, "starting"; "version" => program::version(), "data_dir" => %settings.config.storage.data_dir.display());
+    settings.log_memory_limit(log);
     let signalled = async move {
         tokio::select! {
             _ = term.recv() => {}
             _ = int.recv() => {}
         }
-        asked_to_stop.store(true, Ordering::Relaxed);
+        supervisor::stopping();
     };
     tokio::pin!(signalled);
     let open = async {
@@ -123,7 +128,19 @@ async fn serve(settings: &Settings, standalone: bool, log: &Logger, asked_to_sto
         // Waiting for a scheduler or for other stores; nothing runs yet that would have to be stopped in order.
         () = &mut signalled => return Ok(()),
     };
+    supervisor::started();
     node.run_until(signalled).await
+}
+
+/// Sets `flag` at SIGTERM and SIGINT, also after the runtime has ended.
+fn record_stop_signals(flag: &Arc<AtomicBool>) -> Result<()> {
+    for signal in [libc::SIGTERM, libc::SIGINT] {
+        let flag = flag.clone();
+        // SAFETY: an atomic store is async-signal-safe, and cannot panic.
+        unsafe { signal_hook_registry::register(signal, move || flag.store(true, Ordering::Relaxed)) }
+            .map_err(|e| Error::Serve { server: "signal", reason: e.to_string() })?;
+    }
+    Ok(())
 }
 
 fn listen_for(kind: SignalKind) -> Result<tokio::signal::unix::Signal> {

@@ -3,16 +3,20 @@
 //! A process builds one [`Log`] and hands its logger down; there is no global logger. The thread `log` formats and
 //! writes the records, which wait for it in a bounded queue. Invariants: a record is one line, and logging neither
 //! blocks nor panics. Records that find the queue or the disk full are dropped, and the log says later how many.
-//! The same goes for warnings and errors that repeat too often (`limit.rs`).
+//! The same goes for warnings and errors that repeat too often (`limit.rs`). A blocked log never prevents an exit
+//! (`bounded.rs`, [`supervisor`]).
 
+mod bounded;
 mod format;
 mod hangup;
 mod limit;
 mod output;
+mod stderr;
+pub mod supervisor;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -55,11 +59,18 @@ impl Default for Section {
     }
 }
 
-/// An open log. Dropping it writes the waiting records; later ones are discarded.
+/// An open log. Dropping it writes the waiting records, for up to two seconds; later ones are discarded.
 pub struct Log {
     logger: Logger,
     output: Arc<Output>,
-    _thread: AsyncGuard,
+    thread: Option<AsyncGuard>,
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        let thread = self.thread.take();
+        bounded::run(move || drop(thread));
+    }
 }
 
 impl Log {
@@ -73,11 +84,12 @@ impl Log {
             && io::stderr().is_terminal()
             && std::env::var_os("NO_COLOR").is_none()
             && std::env::var_os("TERM").is_some_and(|terminal| terminal != "dumb");
-        let lines = Lines { output: output.clone(), format, has_colours };
+        let is_journal = file.as_os_str().is_empty() && stderr::is_journal();
+        let lines = Lines { output: output.clone(), format, has_colours, is_journal };
         let (queue, thread) = Async::new(lines).chan_size(QUEUE).thread_name("log".to_owned()).build_with_guard();
         // The filter comes before the queue, so that a record below the level costs one comparison.
         let logger = Logger::root(LevelFilter::new(RateLimited::new(queue), level).ignore_res(), o!());
-        Ok(Self { logger, output, _thread: thread })
+        Ok(Self { logger, output, thread: Some(thread) })
     }
 
     /// The root logger.
@@ -113,14 +125,19 @@ fn reopen(output: &Output, logger: &Logger) {
 }
 
 /// Prints a warning or a fatal error on standard error, wherever the log goes: `program: message`, or a JSON record.
+/// Waits for up to two seconds.
 pub fn report(program: &str, format: Format, level: Level, message: &str) {
     let line = match format {
         Format::Text if level == Level::Warning => format!("{program}: warning: {message}\n"),
         Format::Text => format!("{program}: {message}\n"),
         Format::Json => format::json(level, message, vec![("program", program.into())]),
     };
-    // There is no other place to report a failure.
-    let _closed = io::stderr().write_all(line.as_bytes());
+    stderr::print(level, line);
+}
+
+/// Like [`report`], for a fatal error that is already formatted as whole lines.
+pub fn report_verbatim(text: String) {
+    stderr::print(Level::Critical, text);
 }
 
 /// Formats and writes records, on the log thread.
@@ -128,6 +145,7 @@ struct Lines {
     output: Arc<Output>,
     format: Format,
     has_colours: bool,
+    is_journal: bool,
 }
 
 impl Drain for Lines {
@@ -135,7 +153,10 @@ impl Drain for Lines {
     type Err = Never;
 
     fn log(&self, record: &Record<'_>, context: &OwnedKVList) -> Result<(), Never> {
-        let line = |record: &Record<'_>, context: &OwnedKVList| self.format.line(record, context, self.has_colours);
+        let line = |record: &Record<'_>, context: &OwnedKVList| {
+            let line = self.format.line(record, context, self.has_colours);
+            if self.is_journal { stderr::with_priority(record.level(), &line) } else { line }
+        };
         self.output.write(&line(record, context), |lost| {
             line(
                 &record!(Level::Error, "", &format_args!("could not write log lines"), b!("lost" => lost)),

@@ -11,7 +11,7 @@ mod sibling;
 mod size;
 mod target;
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::{env, process, sync::OnceLock};
 
 use clap::error::{ContextKind, ErrorKind};
@@ -43,24 +43,38 @@ fn describe(commit: Option<&str>) -> String {
 
 /// Parses the command line into a [`clap::Parser`], and records the commit in `$TINYKV_COMMIT` at compile time.
 ///
-/// This is a macro so that a new commit recompiles only the program's own crate.
+/// This is a macro so that a new commit recompiles only the program's own crate. A server passes the function that
+/// prints an error when standard error is not a terminal.
 #[macro_export]
 macro_rules! parse_flags {
     () => {
         $crate::parse(option_env!("TINYKV_COMMIT"))
     };
+    ($report:expr) => {
+        $crate::parse_with(option_env!("TINYKV_COMMIT"), Some($report))
+    };
 }
 
 /// The implementation of [`parse_flags!`]. Exits for `--help`, `--version`, `--generate-manual DIR` and invalid flags.
 pub fn parse<P: clap::Parser>(commit: Option<&str>) -> P {
+    parse_with(commit, None)
+}
+
+/// Like [`parse`], with the optional argument of [`parse_flags!`].
+pub fn parse_with<P: clap::Parser>(commit: Option<&str>, report: Option<fn(String)>) -> P {
     let version = VERSION.get_or_init(|| describe(commit)).as_str();
     let mut command = P::command().version(version);
     // Not a flag of the command itself, which may require a subcommand, and whose completions would offer it.
     if env::args_os().nth(1).is_some_and(|first| manual::is_flag(&first)) {
         manual::run(command);
     }
-    let mut matches =
-        command.try_get_matches_from_mut(env::args_os()).unwrap_or_else(|error| exit_with(P::command(), error));
+    let mut matches = command.try_get_matches_from_mut(env::args_os()).unwrap_or_else(|error| match report {
+        Some(report) if error.use_stderr() && !io::stderr().is_terminal() => {
+            report(error.to_string());
+            process::exit(error.exit_code())
+        }
+        _ => exit_with(P::command(), error),
+    });
     P::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 

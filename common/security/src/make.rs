@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rcgen::{
@@ -147,7 +147,8 @@ fn valid_for(mut params: CertificateParams, days: i64) -> CertificateParams {
     params
 }
 
-/// Replaces a file in one step. Nobody but its owner may read it: most of them are keys.
+/// Replaces a file in one step. Only its owner may read a new file, because many are keys. A renewed file keeps its
+/// owner and permissions, so that a service can still read it after root has renewed it.
 fn write(path: &Path, text: &str) -> std::result::Result<(), String> {
     let new = path.with_extension("new");
     let written = fs::remove_file(&new).or_else(|error| match error.kind() {
@@ -156,6 +157,12 @@ fn write(path: &Path, text: &str) -> std::result::Result<(), String> {
     });
     let written = written.and_then(|()| {
         let mut file = fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+        // Only root may give a file away. The old permissions must not apply to another group.
+        if let Ok(old) = fs::metadata(path)
+            && fchown(&file, Some(old.uid()), Some(old.gid())).is_ok()
+        {
+            file.set_permissions(old.permissions())?;
+        }
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&new, path)

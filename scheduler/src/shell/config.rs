@@ -1,6 +1,7 @@
 //! Configuration: defaults, then a TOML file, then flags. Unknown fields are refused, values checked before anything is opened.
 
 mod clock_drift;
+mod initial_schedulers;
 pub(super) mod seconds;
 mod settings;
 
@@ -12,6 +13,7 @@ use security::{CertificateFlags, Settings as SecuritySettings};
 use serde::{Deserialize, Serialize};
 
 pub use self::clock_drift::ClockDrift;
+pub use self::initial_schedulers::InitialSchedulers;
 pub use self::settings::Settings;
 use super::error::{Error, Result};
 use super::schedule_config::ScheduleConfig;

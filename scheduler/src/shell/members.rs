@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::error::{Error, Result};
+use super::first_start;
 use super::node::Node;
 use super::transport::check_sender;
 use crate::group::engine::{not_leading, undetermined};
@@ -180,21 +181,30 @@ pub(crate) fn new_id() -> u64 {
 pub(crate) async fn join_group(
     endpoints: Endpoints,
     member: impl Fn(u64) -> pdpb::Member,
+    progress: &first_start::Progress,
     logger: &Logger,
 ) -> Result<(Identity, Vec<pdpb::Member>)> {
-    let client = retry_join(logger, || SchedulerClient::connect(endpoints.clone(), logger.clone())).await?;
+    let client = retry_join(progress, logger, || SchedulerClient::connect(endpoints.clone(), logger.clone())).await?;
+    progress.set_role(None);
     let identity = Identity { cluster_id: client.cluster_id(), member_id: new_id() };
     info!(logger, "joining the scheduler group"; "cluster_id" => identity.cluster_id, "member" => identity.member_id);
     let member = member(identity.member_id);
-    let members = retry_join(logger, || client.join_schedulers(member.clone(), true)).await?;
+    let members = retry_join(progress, logger, || client.join_schedulers(member.clone(), true)).await?;
     Ok((identity, members))
 }
 
 /// Repeats a step for as long as the group is unreachable, has no leader, or is changing its members.
-async fn retry_join<T, F: Future<Output = client::Result<T>>>(logger: &Logger, step: impl Fn() -> F) -> Result<T> {
+async fn retry_join<T, F: Future<Output = client::Result<T>>>(
+    progress: &first_start::Progress,
+    logger: &Logger,
+    step: impl Fn() -> F,
+) -> Result<T> {
     loop {
         match step().await {
-            Err(error) if error.is_retryable() => info!(logger, "waiting for the scheduler"; "error" => %error),
+            Err(error) if error.is_retryable() => {
+                info!(logger, "waiting for the scheduler"; "error" => %error);
+                progress.set_reason(format!("waiting to join the other schedulers: {error}"));
+            }
             result => return result.map_err(|error| Error::Join { reason: error.to_string() }),
         }
         tokio::time::sleep(JOIN_RETRY).await;
@@ -266,7 +276,8 @@ mod tests {
     async fn joining_waits_for_a_silent_group_but_not_for_an_invalid_address() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let logger = Logger::root(slog::Discard, slog::o!());
-        let join = |address: String| join_group(vec![address].into(), |_| pdpb::Member::default(), &logger);
+        let progress = first_start::Progress::default();
+        let join = |address: String| join_group(vec![address].into(), |_| pdpb::Member::default(), &progress, &logger);
         let waiting = join(silent.local_addr().unwrap().to_string());
         assert!(tokio::time::timeout(Duration::from_secs(120), waiting).await.is_err());
         assert!(matches!(join("no port".to_owned()).await, Err(Error::Join { .. })));

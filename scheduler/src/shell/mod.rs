@@ -14,6 +14,7 @@ pub mod config;
 pub mod data_dir;
 mod error;
 pub(crate) mod ext;
+mod first_start;
 mod forwarding;
 mod health;
 mod http;

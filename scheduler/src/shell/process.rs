@@ -3,6 +3,7 @@
 //! It stands in the library so that the service is compiled once, and not again for the program.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use security::Security;
 use slog::{Logger, info};
@@ -22,21 +23,26 @@ use crate::state::Options;
 #[doc(no_inline)]
 pub use crate::compat::shell::run;
 
+/// How long the exit waits for blocking tasks, such as a lookup during a DNS outage.
+const TASKS_END: Duration = Duration::from_secs(5);
+
 /// Serves until SIGTERM or SIGINT, and then shuts down gracefully. SIGHUP reopens the log file.
 ///
 /// # Errors
 /// A busy port, an unusable data directory, or the failure that ended the service.
 pub fn run_with(settings: Settings) -> Result<()> {
-    let Settings { config, log_format, location_labels, max_clock_drift } = settings;
+    let Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers } = settings;
+    let extra = ExtraOptions { location_labels, max_clock_drift, initial_schedulers };
     logging::block_sighup();
     listener::raise_file_limit()?;
     let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;
     log.reopen_on_sighup()?;
     let logger = log.logger();
-    // The runtime is dropped before the log, so that what its tasks log last is written too.
+    // The runtime ends before the log, so that what its tasks log last is written too.
     let runtime = Runtime::new()?;
-    let result = runtime.block_on(start(config, ExtraOptions { location_labels, max_clock_drift }, logger.clone()));
-    drop(runtime);
+    let result = runtime.block_on(start(config, extra, logger.clone()));
+    logging::supervisor::stopping();
+    runtime.shutdown_timeout(TASKS_END);
     match &result {
         Ok(()) => info!(logger, "stopped"),
         Err(error) => slog::crit!(logger, "stopped by an error"; "error" => %error),
@@ -74,6 +80,7 @@ async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
+        logging::supervisor::stopping();
     };
     let engine = data_dir.engine.clone();
     let ready = |cluster_id| data_dir.confirm(cluster_id);

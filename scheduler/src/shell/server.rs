@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use client::Endpoints;
 use listener::{FileBudget, Http2, Listener, Protocol};
+use logging::supervisor;
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -43,7 +44,7 @@ use tonic_health::pb::health_server::HealthServer;
 use self::gate::{Gate, Started};
 use self::requests::RequestQuotas;
 use super::clock::Clock;
-use super::config::ClockDrift;
+use super::config::{ClockDrift, InitialSchedulers};
 use super::error::{Error, Result};
 use super::ext::clocks::{self, ClockService};
 use super::ext::etcd::{self, EtcdService, Links, ToLeader};
@@ -53,6 +54,7 @@ use super::ext::keyspaces::KeyspaceService;
 use super::ext::keyspaces::guard::SchedulerGuard;
 use super::ext::resource_groups::ResourceGroups;
 use super::ext::tinysql::TinySql;
+use super::first_start::{self, Decision, Progress, Role};
 use super::forwarding::is_forwarded;
 use super::health::SchedulerHealth;
 use super::http::pages;
@@ -106,6 +108,14 @@ pub struct ServeOptions {
 pub(super) struct ExtraOptions {
     pub(super) location_labels: LocationLabels,
     pub(super) max_clock_drift: ClockDrift,
+    pub(super) initial_schedulers: InitialSchedulers,
+}
+
+/// The configured addresses of the other schedulers.
+fn peers(options: &ServeOptions, extra: &ExtraOptions) -> Vec<String> {
+    let is_further =
+        |address: &&String| **address != options.identity.advertise_addr && !options.join.contains(address);
+    options.join.iter().chain(extra.initial_schedulers.0.iter().filter(is_further)).cloned().collect()
 }
 
 /// Opens the port.
@@ -154,8 +164,9 @@ pub(super) async fn serve_with<E: Engine>(
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
     tokio::pin!(serving);
+    let peers = peers(&options, &extra);
     let (node, threads) = tokio::select! {
-        opened = open(engine.clone(), &options, extra, stopped.clone(), &logger) => opened?,
+        opened = open(engine.clone(), &options, extra, &gate.progress, stopped.clone(), &logger) => opened?,
         () = &mut serving => return Ok(()),
         // Whoever is to take it in may not answer for long.
         () = &mut shutdown => return Ok(()),
@@ -163,6 +174,7 @@ pub(super) async fn serve_with<E: Engine>(
     ready(node.cluster_id)?;
     opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
+    supervisor::started();
 
     let mut periodic = JoinSet::new();
     periodic.spawn(health::tick(node.clone()));
@@ -175,13 +187,14 @@ pub(super) async fn serve_with<E: Engine>(
     };
     let early_end = tokio::select! {
         () = &mut serving => Some(Ok(())),
-        result = members::stay_known(node.clone(), options.join, options.security.clone()) => Some(result),
+        result = members::stay_known(node.clone(), peers, options.security.clone()) => Some(result),
         error = node.replica.failed() => {
             stop.send_replace(true);
             Some(Err(Error::State(error.into())))
         }
         () = hand_over_at(shutdown, &node, &logger) => None,
     };
+    supervisor::stopping();
     if early_end.is_none() {
         stop.send_replace(true);
         if tokio::time::timeout(DRAIN, serving).await.is_err() {
@@ -272,25 +285,28 @@ pub(super) async fn open<E: Engine>(
     engine: E,
     options: &ServeOptions,
     extra: ExtraOptions,
+    progress: &Progress,
     stopped: watch::Receiver<bool>,
     logger: &Logger,
 ) -> Result<(Arc<Node<E>>, Threads<E>)> {
     let failed = |error: storage::Error| Error::State(error.into());
     let scheme = options.security.scheme();
     let own = |member_id| options.identity.to_wire(scheme, member_id);
+    let found = || group::found(&engine, options.state, own(members::new_id()));
     let mut others = Vec::new();
     let identity = match group::identity(&engine).map_err(failed)? {
         Some(identity) => identity,
-        None if options.join.is_empty() || group::has_state(&engine).map_err(failed)? => {
-            group::found(&engine, options.state, own(members::new_id()))?
-        }
-        None => {
-            let endpoints = Endpoints::new(options.join.clone(), options.security.clone());
-            let (identity, members) = members::join_group(endpoints, own, logger).await?;
-            group::join(&engine, identity).map_err(failed)?;
-            others = members;
-            identity
-        }
+        None if group::has_state(&engine).map_err(failed)? => found()?,
+        None => match create_or_join(options, &extra, progress, logger).await {
+            Decision::Create => found()?,
+            Decision::Join(addresses) => {
+                let endpoints = Endpoints::new(addresses, options.security.clone());
+                let (identity, members) = members::join_group(endpoints, own, progress, logger).await?;
+                group::join(&engine, identity).map_err(failed)?;
+                others = members;
+                identity
+            }
+        },
     };
     let log = logger.new(o!("group" => "schedulers"));
     let mut member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
@@ -311,6 +327,28 @@ pub(super) async fn open<E: Engine>(
     );
     node.location_labels = extra.location_labels;
     Ok((Arc::new(node), threads))
+}
+
+/// What a scheduler with an empty database does.
+async fn create_or_join(
+    options: &ServeOptions,
+    extra: &ExtraOptions,
+    progress: &Progress,
+    logger: &Logger,
+) -> Decision {
+    let peers = peers(options, extra);
+    if peers.is_empty() {
+        return Decision::Create;
+    }
+    supervisor::started();
+    let is_first = extra.initial_schedulers.0.first() == Some(&options.identity.advertise_addr);
+    let role = if is_first && options.join.is_empty() { Role::Creator } else { Role::Joiner };
+    // A directory that has lost only its database is evidence of a cluster.
+    progress.set_role(options.state.new_cluster_id.map(|_| role));
+    if !options.join.is_empty() {
+        return Decision::Join(peers);
+    }
+    first_start::wait_for_decision(role, &peers, &options.security, progress, logger).await
 }
 
 /// Waits for the end, and gives the leadership away before it, so that clients need not wait for an election.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use logging::Format;
+use logging::{Format, supervisor};
 use security::CertificateFlags;
 use server::config::Settings;
 use server::{Error, Result, process};
@@ -19,6 +19,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// A store of a tinykv cluster, or a single-node database with --standalone.
 ///
 /// Flags override the file given with --config, which overrides the defaults. --print-config shows the result.
+///
+/// The default caches and quotas follow the container's memory limit, or $TINYKV_MEMORY_LIMIT, such as 2GiB.
 #[derive(Parser, Debug)]
 #[command(name = "tinykv-server", version)]
 struct Flags {
@@ -68,7 +70,7 @@ struct Flags {
 impl Flags {
     /// The settings of the file and the flags, not validated yet.
     fn settings(&self) -> Result<Settings> {
-        let (mut settings, warnings) = self.config.as_deref().map(Settings::from_file).transpose()?.unwrap_or_default();
+        let (mut settings, warnings) = Settings::for_this_process(self.config.as_deref())?;
         settings.log_format = self.log_format.unwrap_or(settings.log_format);
         if let Some(file) = &self.config {
             for warning in warnings {
@@ -108,7 +110,7 @@ fn label(text: &str) -> std::result::Result<(String, String), String> {
 
 fn main() -> ExitCode {
     logging::block_sighup();
-    let flags: Flags = program::parse_flags!();
+    let flags: Flags = program::parse_flags!(logging::report_verbatim);
     let settings = flags.settings();
     let format = settings.as_ref().map_or(flags.log_format.unwrap_or_default(), |settings| settings.log_format);
     let Err(error) = settings.and_then(|settings| start(&flags, &settings)) else { return ExitCode::SUCCESS };
@@ -122,5 +124,7 @@ fn start(flags: &Flags, settings: &Settings) -> Result<()> {
         print!("{}", settings.to_toml());
         return Ok(());
     }
+    let stop_limit = settings.config.server.stop_timeout.duration() + supervisor::STOP_LIMIT;
+    supervisor::init(NAME, settings.log_format, stop_limit);
     process::run_with(settings, flags.standalone)
 }

@@ -13,6 +13,8 @@
 //! 2. For a new section, add a field to both structs in `settings.rs`, and call its check in [`Settings::parse`].
 //! 3. Run `UPDATE_GOLDENFILES=1 make test TEST=manual::`, which copies its doc comment into the manual.
 
+mod cgroup;
+mod memory;
 mod rocksdb;
 mod settings;
 mod slow_log;
@@ -24,6 +26,7 @@ mod validate;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use security::Settings as SecuritySettings;
@@ -62,7 +65,7 @@ pub struct ServerConfig {
     pub addr: String,
     /// Address that others connect to; empty means `server.addr`.
     pub advertise_addr: String,
-    /// Address of the HTTP status port; empty disables it.
+    /// Address of the HTTP status port; empty disables it. A wildcard host is advertised as the store's host.
     pub status_addr: String,
     /// Threads of the async runtime that serves gRPC. Range: 1 to 1024.
     pub grpc_threads: usize,
@@ -114,6 +117,14 @@ impl ServerConfig {
     /// The address that others use to reach this store.
     pub fn public_addr(&self) -> &str {
         if self.advertise_addr.is_empty() { &self.addr } else { &self.advertise_addr }
+    }
+
+    /// The address that others use to reach the status port.
+    pub(crate) fn public_status_addr(&self) -> String {
+        match (self.status_addr.parse::<SocketAddr>(), self.public_addr().rsplit_once(':')) {
+            (Ok(status), Some((host, _))) if status.ip().is_unspecified() => format!("{host}:{}", status.port()),
+            _ => self.status_addr.clone(),
+        }
     }
 }
 

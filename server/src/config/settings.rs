@@ -5,6 +5,7 @@ use std::path::Path;
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
+use super::memory::MemoryLimit;
 use super::{Config, LogConfig, RocksDbConfig, SlowLogConfig, upgrade};
 use crate::{Error, Result};
 
@@ -20,6 +21,8 @@ pub struct Settings {
     pub rocksdb: RocksDbConfig,
     /// The section `[slow-log]`.
     pub slow_log: SlowLogConfig,
+    /// What the defaults were sized for.
+    pub(crate) memory_limit: Option<MemoryLimit>,
 }
 
 /// The sections of a file.
@@ -39,14 +42,27 @@ pub(super) struct File {
 }
 
 impl Settings {
+    /// Like [`Settings::from_file`], but the file is optional, and the defaults follow this process's memory limit.
+    ///
+    /// # Errors
+    /// [`Error::Config`] for an invalid file, or an invalid `$TINYKV_MEMORY_LIMIT`.
+    pub fn for_this_process(file: Option<&Path>) -> Result<(Self, Vec<String>)> {
+        let limit = MemoryLimit::of_process()?;
+        file.map_or_else(|| Self::parse_within("", limit), |path| Self::read_within(path, limit))
+    }
+
     /// Reads a configuration file. Also returns the warnings of [`Settings::parse`].
     ///
     /// # Errors
     /// [`Error::Config`] naming the file and what is wrong with it.
     pub fn from_file(path: &Path) -> Result<(Self, Vec<String>)> {
+        Self::read_within(path, None)
+    }
+
+    fn read_within(path: &Path, limit: Option<MemoryLimit>) -> Result<(Self, Vec<String>)> {
         let text = std::fs::read_to_string(path)
             .map_err(|e| Error::Config(format!("cannot read the configuration file {}: {e}", path.display())))?;
-        Self::parse(&text).map_err(|error| match error {
+        Self::parse_within(&text, limit).map_err(|error| match error {
             Error::Config(reason) => Error::Config(format!("{}: {reason}", path.display())),
             other => other,
         })
@@ -57,13 +73,21 @@ impl Settings {
     /// # Errors
     /// [`Error::Config`] with the position of the first problem.
     pub fn parse(text: &str) -> Result<(Self, Vec<String>)> {
+        Self::parse_within(text, None)
+    }
+
+    pub(super) fn parse_within(text: &str, memory_limit: Option<MemoryLimit>) -> Result<(Self, Vec<String>)> {
         let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
         let file: File = toml::from_str(text).map_err(invalid)?;
         file.rocksdb.validate()?;
         let (log_format, rocksdb, slow_log) = (file.log.format, file.rocksdb.clone(), file.slow_log.clone());
         let mut config = file.into();
-        let warnings = upgrade::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
-        Ok((Self { config, log_format, rocksdb, slow_log }, warnings))
+        let keys = toml::from_str(text).map_err(invalid)?;
+        let warnings = upgrade::adjust_sizes(&mut config, &keys);
+        if let Some(limit) = memory_limit {
+            limit.size_defaults(&mut config, &keys);
+        }
+        Ok((Self { config, log_format, rocksdb, slow_log, memory_limit }, warnings))
     }
 
     /// The settings as a file that [`Settings::from_file`] reads.

@@ -170,3 +170,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_wildcard_status_address_is_advertised_with_the_host_of_the_store() {
+    for (advertised, status, expected) in [
+        ("store-1:20160", "0.0.0.0:20180", "store-1:20180"),
+        ("[fd00::1]:20160", "[::]:20180", "[fd00::1]:20180"),
+        ("", "0.0.0.0:20180", "127.0.0.1:20180"),
+        ("store-1:20160", "10.0.0.1:20180", "10.0.0.1:20180"),
+        ("store-1:20160", "", ""),
+    ] {
+        let config = parse(&format!("[server]\nadvertise-addr = '{advertised}'\nstatus-addr = '{status}'")).unwrap();
+        assert_eq!(config.server.public_status_addr(), expected);
+    }
+}

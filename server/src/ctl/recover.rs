@@ -17,12 +17,12 @@ use raftstore::ext::recovery::scheduler::{Report, Request, combine};
 use storage::hex::unhex;
 
 use super::status_port::read_status_page;
-use super::{Error, Output, Result, StoppedStore};
+use super::{Error, Output, Result, StoppedStore, owner};
 use crate::status::{RegionStatus, StatusPage};
 
 /// Writes a scheduler's state into the empty directory `folder`. `stores` are data directories and status addresses.
 /// Timestamps start `margin` above both the clock and the stores' newest timestamp. `restore` is
-/// `scheduler::shell::restore_from`.
+/// `scheduler::shell::restore_from`. A process that runs as root becomes the directory's owner during that call.
 ///
 /// # Errors
 /// A scheduler still leads, a store cannot be read, or the stores belong to different clusters. Or the regions
@@ -42,7 +42,7 @@ pub async fn rebuild_scheduler(
              feeds from the present, and make the next backup a full one."
         }
     };
-    write(folder, stores.len(), request, gc_note, restore)
+    owner::as_owner_of(folder, || write(folder, stores.len(), request, gc_note, restore))
 }
 
 pub(crate) async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result<Request> {
@@ -79,6 +79,9 @@ pub(crate) fn write(
         );
     }
     told += &format!("\n{gc_note}");
+    if let Some(advice) = owner::advice(folder) {
+        told += &format!("\n{advice}");
+    }
     let facts = vec![("cluster id", cluster_id.into()), ("largest id", ids.into())];
     Ok(Output::Page(vec![("regions", Output::regions(&regions)), ("scheduler", Output::Words(told, facts))]))
 }

@@ -15,7 +15,7 @@ use raftstore::keys;
 use raftstore::store::region_states;
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
 
-use super::{Cell, Output, escape};
+use super::{Cell, Output, escape, owner};
 use crate::data_dir::{DataDir, Kind};
 use crate::node::starts::Starts;
 use crate::{Error, Result, command_name};
@@ -38,7 +38,8 @@ impl StoppedStore {
             let reason = "not a store's data directory (no KIND file); give a path such as .cluster/store-1";
             return Err(Error::DataDir { path: path.to_path_buf(), reason: reason.to_owned() });
         }
-        let folder = DataDir::open(path, Kind::Replicated)?;
+        // This may create LOCK, and rewrite KIND.
+        let folder = owner::as_owner_of(&path.join("KIND"), || DataDir::open(path, Kind::Replicated))?;
         if folder.owner().is_none() {
             let reason = "the store's first start was interrupted, so the directory holds no data yet".to_owned();
             return Err(Error::DataDir { path: path.to_path_buf(), reason });

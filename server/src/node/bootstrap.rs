@@ -21,6 +21,18 @@ const POLL: Duration = Duration::from_millis(50);
 const POLLS_PER_LINE: u32 = 100;
 /// The pause after a temporary error of the scheduler.
 const RETRY: Duration = Duration::from_secs(1);
+/// How long systemd waits for a new store to find the scheduler, which may reject the store.
+const START_WAIT: Duration = Duration::from_secs(2);
+
+/// Runs a step of the start-up that depends on other members. If it takes long, systemd stops waiting for the start.
+pub(super) async fn waiting_for_others<T>(step: impl Future<Output = T>) -> T {
+    tokio::pin!(step);
+    if let Ok(result) = tokio::time::timeout(START_WAIT, &mut step).await {
+        return result;
+    }
+    logging::supervisor::started();
+    step.await
+}
 
 /// Whether the scheduler may recover from an error. It reports a failure of its own disk as `Internal`.
 pub(super) fn is_temporary(error: &SchedulerError) -> bool {
@@ -34,6 +46,7 @@ pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(log: &Logger
             Err(error) if is_temporary(&error) => warn!(log, "still waiting for the scheduler"; "error" => %error),
             result => return result.map_err(scheduler_error),
         }
+        logging::supervisor::started();
         tokio::time::sleep(RETRY).await;
     }
 }
@@ -89,6 +102,7 @@ pub(super) async fn first_regions<E: Engine>(
                 if polls.is_multiple_of(POLLS_PER_LINE) {
                     info!(log, "waiting for more stores to start the cluster"; "stores" => stores, "needed" => needed);
                 }
+                logging::supervisor::started();
                 polls += 1;
                 tokio::time::sleep(POLL).await;
             }

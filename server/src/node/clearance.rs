@@ -85,6 +85,7 @@ impl Gate<'_> {
                     "scheduler" => polled.map_or_else(|error| error.to_string(), |()| "responds".to_owned()));
             }
             if !clearance.pending().is_empty() {
+                logging::supervisor::started();
                 tokio::time::sleep(POLL).await;
             }
         }

@@ -212,6 +212,7 @@ impl Edge {
             () = stop.stopped() => Ok(()),
             ended = &mut self.grpc => ended.map_err(|e| super::panicked(&e)),
         };
+        logging::supervisor::stopping();
         self.status.readiness.set_stopping();
         info!(self.log, "shutting down, rejecting new requests");
         self.health.set_service_status("", ServingStatus::NotServing).await;

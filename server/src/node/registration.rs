@@ -82,7 +82,7 @@ impl Registration {
         let store = Store {
             id: ident.store_id,
             address: config.server.public_addr().to_owned(),
-            status_address: config.server.status_addr.clone(),
+            status_address: config.server.public_status_addr(),
             labels: config.server.labels.iter().map(label).collect(),
             version: PROTOCOL_VERSION.to_owned(),
             git_hash: program::version().to_owned(),

@@ -100,7 +100,7 @@ pub async fn start<E: Engine>(
     engines: Engines<E>,
     Membership { ident, scheduler, scheduler_away }: Membership,
     extras: Vec<(&'static str, Arc<dyn EngineExtras>)>,
-    Settings { config, slow_log, .. }: &Settings,
+    Settings { config, slow_log, memory_limit, .. }: &Settings,
     log: &Logger,
     at_end: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<Node> {
@@ -131,6 +131,9 @@ pub async fn start<E: Engine>(
     let (kv, surroundings) = (engines.kv.clone(), (&scheduler, &addresses, &metrics));
     let Regions { running, router, transport, traffic, link_task } =
         Regions::start(engines, dialer.clone(), &registration, surroundings, config, log)?;
+    if let Some(limit) = memory_limit {
+        router.scale_entry_quotas(limit.percent());
+    }
 
     let limits = super::standalone::limits(config);
     let (servers, servers_stop) = stop::pair();
@@ -298,7 +301,8 @@ pub(super) async fn find_scheduler(
 /// Something else answers at its address.
 pub(crate) async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> client::Result<SchedulerClient> {
     loop {
-        match SchedulerClient::connect_within(endpoints.clone(), SCHEDULER_PATIENCE, log.clone()).await {
+        let connecting = SchedulerClient::connect_within(endpoints.clone(), SCHEDULER_PATIENCE, log.clone());
+        match bootstrap::waiting_for_others(connecting).await {
             Ok(scheduler) => return Ok(scheduler),
             Err(error) if error.is_retryable() => {
                 warn!(log, "still waiting for the scheduler"; "error" => %error);

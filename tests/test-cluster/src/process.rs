@@ -45,6 +45,12 @@ impl Process {
         Self::spawn(name, Path::new("/bin/sh"), &args, log)
     }
 
+    /// Starts a prepared command.
+    pub fn of(name: &str, command: &mut Command) -> Self {
+        let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {name}: {error}"));
+        Process { name: name.to_owned(), child }
+    }
+
     /// The name that messages use.
     pub fn name(&self) -> &str {
         &self.name
@@ -143,6 +149,8 @@ fn isolated(program: &Path) -> Command {
     for name in ["SCHEDULER", "KEYSPACE", "CA_PATH", "CERT_PATH", "KEY_PATH"] {
         command.env_remove(format!("TINYKV_{name}"));
     }
+    // The same defaults in any container.
+    command.env("TINYKV_MEMORY_LIMIT", "1GiB");
     command
 }
 

@@ -51,6 +51,8 @@ impl Member {
         let (log_start, output, errors) = open().map_err(|source| Error::File { path: log.clone(), source })?;
         let mut command = Command::new(program);
         command.args(flags).arg("--data-dir").arg(directory.join(name));
+        // The stores share any container, so none may size itself to the whole of it.
+        command.env("TINYKV_MEMORY_LIMIT", std::env::var_os("TINYKV_MEMORY_LIMIT").unwrap_or_else(|| "1GiB".into()));
         // In its own process group, it does not get the terminal's Ctrl-C, and can be stopped in order.
         command.stdin(Stdio::null()).stdout(output).stderr(errors).process_group(0).kill_on_drop(true);
         stop_with_parent(&mut command);

@@ -186,6 +186,14 @@ impl<E: Engine> Router<E> {
         }
     }
 
+    /// Reduces each of the store's quotas for log entries to `percent` of its size, for a store with little memory.
+    pub fn scale_entry_quotas(&self, percent: u64) {
+        let Quotas { mailboxes, unproposed, unpersisted, cached, applying, .. } = &self.meta().ext.memory;
+        for quota in [mailboxes, unproposed, unpersisted, cached, applying] {
+            quota.limit.store((quota.limit.load(Relaxed).saturating_mul(percent) / 100).max(1), Relaxed);
+        }
+    }
+
     /// Queues a message, unless its mailbox or the quota of all mailboxes is full.
     pub(crate) fn try_push<F, M, T>(&self, mailbox: &Mailbox<F, M>, message: T) -> Result<(), Full<T>>
     where

@@ -11,7 +11,7 @@
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{ClockDrift, Config, Flags, LogConfig};
+use super::{ClockDrift, Config, Flags, InitialSchedulers, LogConfig};
 use crate::shell::error::{Error, Result};
 use crate::state::LocationLabels;
 
@@ -27,6 +27,9 @@ pub struct Settings {
     pub location_labels: LocationLabels,
     /// Assumed bound on clock rate error, in percent; 100 disables the leader's lease. Range: 1 to 100.
     pub max_clock_drift: ClockDrift,
+    /// Like `join`, but lists all schedulers. The first creates the cluster once all others have responded that they are
+    /// empty, unless `join` is set.
+    pub initial_schedulers: InitialSchedulers,
 }
 
 /// The keys of a configuration file.
@@ -37,6 +40,7 @@ pub(super) struct File {
     addr: String,
     advertise_addr: String,
     join: Vec<String>,
+    initial_schedulers: InitialSchedulers,
     data_dir: std::path::PathBuf,
     max_replicas: u32,
     location_labels: LocationLabels,
@@ -79,7 +83,7 @@ impl Default for File {
 }
 
 impl From<Settings> for File {
-    fn from(Settings { config, log_format, location_labels, max_clock_drift }: Settings) -> Self {
+    fn from(Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers }: Settings) -> Self {
         let Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security } = config;
         let log = Section::new(&log.level, &log.file, log_format);
         Self {
@@ -87,6 +91,7 @@ impl From<Settings> for File {
             addr,
             advertise_addr,
             join,
+            initial_schedulers,
             data_dir,
             max_replicas,
             location_labels,
@@ -105,6 +110,7 @@ impl From<File> for Settings {
             addr,
             advertise_addr,
             join,
+            initial_schedulers,
             data_dir,
             max_replicas,
             location_labels,
@@ -115,7 +121,7 @@ impl From<File> for Settings {
         } = file;
         let (log_format, log) = (log.format, log.into());
         let config = Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security };
-        Self { config, log_format, location_labels, max_clock_drift }
+        Self { config, log_format, location_labels, max_clock_drift, initial_schedulers }
     }
 }
 
@@ -158,6 +164,17 @@ mod tests {
             ("['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i']", "the limit is 8"),
         ] {
             assert!(parse(list).unwrap_err().to_string().contains(cause), "{list}");
+        }
+    }
+
+    #[test]
+    fn the_initial_schedulers_are_read_checked_and_printed() {
+        let settings = Settings::parse("initial-schedulers = ['b:1', 'a:1']").unwrap();
+        assert_eq!(settings.initial_schedulers, "b:1, a:1".parse().unwrap());
+        assert_eq!(Settings::parse(&settings.to_toml().unwrap()).unwrap(), settings);
+        assert!(Settings::parse("initial-schedulers = ['b:1,a:1']").is_err());
+        for (list, cause) in [("", "host:port"), ("a:1,b", "host:port"), ("a:1,b:1,a:1", "twice")] {
+            assert!(list.parse::<InitialSchedulers>().unwrap_err().contains(cause), "{list}");
         }
     }
 

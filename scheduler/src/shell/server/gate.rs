@@ -1,5 +1,6 @@
 //! Lets the port respond to `/health` and `/ready` before the scheduler has started, which takes long if it has to wait
-//! for the group that it joins. Every other request waits here for the end of the start, and then in its lane.
+//! for the group that it joins. It also responds to the probes of other empty schedulers. Every other request waits here
+//! for the end of the start, and then in its lane.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::service::Routes;
 
 use crate::shell::ext::etcd::remote_address;
+use crate::shell::first_start::Progress;
 use crate::shell::lanes::{Lane, Lanes};
 use crate::shell::unsent::{EXHAUSTED, Unsent};
 
@@ -43,13 +45,17 @@ pub(super) struct Gate {
     started: watch::Receiver<Option<Arc<Started>>>,
     is_stopping: Arc<AtomicBool>,
     unsent: Unsent,
+    pub(super) progress: Progress,
 }
 
 impl Gate {
     /// A closed gate, and the sender that opens it. Dropping the sender first fails the requests that wait.
     pub(super) fn closed() -> (watch::Sender<Option<Arc<Started>>>, Self) {
         let (opener, started) = watch::channel(None);
-        (opener, Self { started, is_stopping: Arc::default(), unsent: Unsent::default() })
+        (
+            opener,
+            Self { started, is_stopping: Arc::default(), unsent: Unsent::default(), progress: Progress::default() },
+        )
     }
 
     pub(super) fn set_stopping(&self) {
@@ -71,7 +77,7 @@ async fn ready(State(gate): State<Gate>) -> Response {
     let started = gate.started.borrow().clone();
     let obstacle = match started {
         _ if gate.is_stopping.load(Ordering::Relaxed) => Some("stopping".to_owned()),
-        None => Some("starting: loading the state, or waiting for the schedulers named by --join".to_owned()),
+        None => Some(gate.progress.obstacle()),
         Some(started) => match started.lanes.enter(Lane::Liveness).await {
             Ok(_permit) => (started.obstacle)(),
             Err(busy) => Some(busy.message().to_owned()),
@@ -114,6 +120,9 @@ impl Service<http::Request<Body>> for Gate {
         let (gate, unsent, client) = (self.clone(), self.unsent.clone(), remote_address(&request));
         let is_watch = request.uri().path() == "/etcdserverpb.Watch/Watch";
         Box::pin(async move {
+            if let Some(empty) = gate.progress.respond_to_probe(request.headers()) {
+                return Ok(empty.into_http());
+            }
             let Some(started) = gate.wait().await else { return Ok(Status::unavailable(NOT_STARTED).into_http()) };
             let (lane, call) = (Lane::of_call(request.uri().path()), started.calls.clone().call(request));
             let response = match lane {

@@ -47,6 +47,9 @@
 //! | `monitoring` | the alert rules and the Grafana dashboard, with a real Prometheus |
 //! | `slow_requests` | the slow-request log and the histograms of the stages |
 //! | `operations` | probes, JSON logs and log rotation |
+//! | `first_start` | `--initial-schedulers`: silence never creates a cluster |
+//! | `supervision` | exits with a blocked log, systemd's protocols, and offline commands as root |
+//! | `memory_limit` | the size limits hold in a store with little memory |
 //! | `bad_input` | wrong requests and garbage on the ports |
 //! | `bad_start` | starts that must be refused |
 //!
@@ -73,6 +76,7 @@ mod disk_space;
 mod engine;
 mod everyday_commands;
 mod files;
+mod first_start;
 mod flashback;
 mod forgotten_store;
 mod full_disk;
@@ -86,6 +90,7 @@ mod large_data;
 mod lost_majority;
 mod manual;
 mod members;
+mod memory_limit;
 mod merges;
 mod monitoring;
 mod official_client;
@@ -108,6 +113,7 @@ mod splits;
 mod sql;
 mod stopped_folder;
 mod strangers;
+mod supervision;
 mod transactions;
 mod turnover;
 mod up;

@@ -166,7 +166,7 @@ fn settings(table: &toml::Table, prefix: &str) -> Vec<String> {
 
 /// A program's configuration keys with their defaults and doc comments, in the order of the source.
 fn keys(name: &str) -> Rows {
-    let printed = output(Command::new(program(name)).arg("--print-config"), "");
+    let printed = output(test_cluster::process::command(name).arg("--print-config"), "");
     // `--print-config` omits this key while it is 0.
     let printed =
         settings(&printed.replace("[storage]", "[storage]\nmax-response-size = 0").parse().expect("TOML"), "");

@@ -13,12 +13,12 @@ use test_cluster::{Cluster, Options, TIMEOUT, ports};
 
 use crate::bad_start::folder;
 
-async fn wait_ready(status_addr: &str) {
+pub(crate) async fn wait_ready(status_addr: &str) {
     assert_eq!(wait_until("readiness", TIMEOUT, || http_get(status_addr, "/ready")).await, "ready\n");
 }
 
 /// Waits until the store is alive but not ready, for this reason.
-async fn wait_unready(status_addr: &str, reason: &str) {
+pub(crate) async fn wait_unready(status_addr: &str, reason: &str) {
     wait_until(reason, TIMEOUT, || async {
         let (status, body) = http_response(status_addr, "/ready").await?;
         (status.starts_with("HTTP/1.1 503") && body.contains(reason)).then_some(()).ok_or(format!("{status}: {body}"))

@@ -310,7 +310,8 @@ mod tests {
         };
         let (_stop, stopped) = tokio::sync::watch::channel(false);
         let (engine, log) = (storage::MemEngine::new(), slog::Logger::root(slog::Discard, slog::o!()));
-        let (node, _threads) = server::open(engine, &options, Default::default(), stopped, &log).await.unwrap();
+        let (node, _threads) =
+            server::open(engine, &options, Default::default(), &Default::default(), stopped, &log).await.unwrap();
         node.replica.view().wait_for(|view| view.leads).await.unwrap();
         let service = EtcdService(node.clone());
         let lock = || timeout(QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
