@@ -122,7 +122,7 @@ async fn sighup_continues_a_json_log_in_a_new_file() {
     assert!(messages(&stderr).last().expect("an error").contains(&status));
 
     assert!(store.terminate(TIMEOUT).await.success());
-    assert_eq!(messages(&rotated), ["starting", "serving"]);
+    assert_eq!(messages(&rotated), ["starting", "sized for the memory limit", "serving"]);
     assert_eq!(messages(&log).last().expect("a record"), "stopped");
 }
 
