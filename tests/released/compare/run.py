@@ -76,7 +76,6 @@ def run(job: Job) -> str:
     with tempfile.TemporaryDirectory() as home, log.open("w") as file:
         path = f"{PROGRAMS}:{os.environ['PATH']}:{Path.home()}/.cargo/bin:/usr/sbin"
         env = {"PATH": path, "HOME": home, "TMPDIR": home, "LANG": "C.UTF-8", "TINYKV_PROGRAMS": str(PROGRAMS)}
-        env["TINYKV_MEMORY_LIMIT"] = "1GiB"  # the same defaults in any container
         command = [*ISOLATE, *job.command]
         code = subprocess.call(command, cwd=job.directory, env=env, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
     text = log.read_text(errors="replace")
