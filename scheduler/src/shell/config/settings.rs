@@ -27,8 +27,8 @@ pub struct Settings {
     pub location_labels: LocationLabels,
     /// Assumed bound on clock rate error, in percent; 100 disables the leader's lease. Range: 1 to 100.
     pub max_clock_drift: ClockDrift,
-    /// Like `join`, but lists all schedulers. The first creates the cluster once all others have responded that they are
-    /// empty, unless `join` is set.
+    /// Like `join`, but lists all schedulers. The first creates the cluster once all others have responded that they
+    /// are empty, unless `join` is set.
     pub initial_schedulers: InitialSchedulers,
 }
 

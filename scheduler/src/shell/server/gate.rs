@@ -1,6 +1,6 @@
 //! Lets the port respond to `/health` and `/ready` before the scheduler has started, which takes long if it has to wait
-//! for the group that it joins. It also responds to the probes of other empty schedulers. Every other request waits here
-//! for the end of the start, and then in its lane.
+//! for the group that it joins. It also responds to the probes of other empty schedulers. Every other request waits
+//! here for the end of the start, and then in its lane.
 
 use std::convert::Infallible;
 use std::sync::Arc;
