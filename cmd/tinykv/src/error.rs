@@ -33,6 +33,10 @@ pub enum Error {
     #[cfg(feature = "backup")]
     #[error("the new backup is good, but pruning the old ones failed: {0}")]
     Pruning(backup::Error),
+    /// The retention flags are invalid together, so a job should not retry.
+    #[cfg(feature = "backup")]
+    #[error("{0}")]
+    Retention(String),
     /// What was written makes no sense here.
     #[error("{0}")]
     Usage(String),
@@ -65,6 +69,8 @@ impl Error {
         match self {
             #[cfg(feature = "backup")]
             Self::Pruning(_) => 3,
+            #[cfg(feature = "backup")]
+            Self::Retention(_) => 2,
             _ => 1,
         }
     }

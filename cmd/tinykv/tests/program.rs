@@ -19,6 +19,13 @@ fn it_says_what_is_wrong() {
 }
 
 #[test]
+#[cfg(feature = "backup")]
+fn a_retention_that_keeps_nothing_is_an_invalid_argument() {
+    let (code, said) = tinykv(&["--scheduler", "nowhere", "backup", "./dest", "--keep-daily", "0"]);
+    assert!(code == Some(2) && said.contains("would keep no backup"), "{code:?} {said}");
+}
+
+#[test]
 fn habits_from_other_tools_name_the_equivalent() {
     let run = |line: &str| tinykv(&Vec::from_iter(["--scheduler", "nowhere"].into_iter().chain(line.split(' '))));
     for (line, equivalent) in [

@@ -24,6 +24,8 @@ async fn each_rule_keeps_its_nights() {
         (Retention { daily: 2, ..Default::default() }, vec![19, 20]),
         (Retention { weekly: 3, ..Default::default() }, vec![9, 16, 20]),
         (Retention { monthly: 2, ..Default::default() }, vec![16, 20]),
+        (Retention { yearly: 2, hourly: 2, ..Default::default() }, vec![1, 19, 20]),
+        (Retention { within_weekly: Duration::from_secs(12 * DAY), ..Default::default() }, vec![9, 16, 20]),
         (Retention { monthly: 3, ..within(2) }, vec![1, 16, 19, 20]),
     ] {
         let mut job = nightly(rules);

@@ -141,6 +141,7 @@ impl Backup {
         progress: Arc<Progress>,
         report: &mut Report,
     ) -> Result<()> {
+        let retention = self.policy.retention().map_err(Error::Retention)?;
         let (destination, work) = self.common.open(progress)?;
         if self.verify {
             if keyspace.is_some() {
@@ -152,7 +153,6 @@ impl Backup {
         let mut options = BackupOptions::default();
         (options.scope, options.incremental, options.work) =
             (scope(keyspace).unwrap_or_default(), self.incremental, work);
-        let retention = self.policy.retention();
         options.resume_within = self.resume_within.or(Some(retention.map_or(RESUME_WITHIN, |_| Duration::ZERO)));
         options.allow_range_deletions = self.allow_range_deletions;
         let cluster = LiveCluster::new(connect.await?);
