@@ -8,6 +8,7 @@ mod directory;
 mod location;
 mod outage;
 mod problem;
+mod retry;
 mod s3;
 mod store;
 mod transport;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use object_store::client::{HttpConnector, ReqwestConnector};
 use serde::de::DeserializeOwned;
 
 use self::location::Location;
@@ -62,7 +64,8 @@ pub(crate) trait Files: Send + Sync {
     /// Succeeds if the file does not exist.
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
-    /// The names of the files and directories in a directory, which is empty for the top.
+    /// The names of the files and directories in a directory, which is empty for the top. In a bucket, a directory
+    /// exists only while it has a file.
     fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>>;
 
     /// The paths of all files below a directory.
@@ -106,10 +109,19 @@ impl Destination {
     }
 
     pub(crate) fn open_with(location: &str, s3: &S3Options, variables: Vec<(String, String)>) -> Result<Self> {
+        Self::open_over(ReqwestConnector::default(), location, s3, variables)
+    }
+
+    pub(crate) fn open_over(
+        network: impl HttpConnector,
+        location: &str,
+        s3: &S3Options,
+        variables: Vec<(String, String)>,
+    ) -> Result<Self> {
         let signs_of_bucket = location::signs_of_bucket(location, s3, &variables);
         let (store, ignores_s3_flags) = match Location::parse(location, s3)? {
             Location::Directory(path) => (Store::directory(&path)?, s3.is_set()),
-            Location::S3(rest) => (s3::open(rest, s3, variables)?, false),
+            Location::S3(rest) => (s3::open(rest, s3, variables, network)?, false),
         };
         Ok(Self { signs_of_bucket, ignores_s3_flags, ..Self::new(location, Arc::new(store)) })
     }

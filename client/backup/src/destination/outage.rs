@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::bucket::RETRY_TIME;
 use super::problem::Problem;
+use super::retry::{RETRY_TIME, Retry};
 use crate::work::Observer;
 
 /// How long a request may take without a report.
@@ -18,13 +18,24 @@ const SILENT_WAIT: Duration = Duration::from_secs(3);
 const NOTE_INTERVAL: Duration = Duration::from_secs(15);
 
 tokio::task_local! {
-    /// Why the running request's latest try failed. `object_store` reveals neither its retries nor their responses.
+    /// Why the running request's latest try failed. `object_store` does not reveal the response.
     static LATEST: RefCell<Option<Problem>>;
 }
 
 /// Records the outcome of one try of the request that [`Outages::watch`] is running.
 pub(super) fn record(problem: Option<Problem>) {
     let _fails_if_unwatched = LATEST.try_with(|latest| latest.replace(problem));
+}
+
+/// Records a failure that the HTTP client has not seen, and returns it as an error.
+pub(super) fn fail(problem: Problem) -> object_store::Error {
+    record(Some(problem.clone()));
+    object_store::Error::Generic { store: "S3", source: problem.into() }
+}
+
+/// Whether another try can cure the failure of the running request's latest one.
+pub(super) fn latest_retry() -> Retry {
+    LATEST.with(|latest| latest.borrow().as_ref().map_or(Retry::Never, |problem| problem.retry))
 }
 
 #[derive(Default)]
@@ -77,7 +88,10 @@ impl Outages {
             return false;
         }
         let reason = match problem {
-            Some(problem) => format!("{problem}. A request is retried for {} s", RETRY_TIME.as_secs()),
+            Some(problem) if problem.retry == Retry::Persistently => {
+                format!("{problem}. A request is retried for {} s", RETRY_TIME.as_secs())
+            }
+            Some(problem) => format!("{problem}. The request was sent again"),
             None => "it is slow or does not respond".to_owned(),
         };
         state.last_report = Some(Instant::now());

@@ -5,9 +5,12 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 
 use reqwest::StatusCode;
 use serde::Deserialize;
+
+use super::retry::Retry;
 
 /// In characters.
 const MAX_QUOTE: usize = 300;
@@ -20,11 +23,36 @@ pub(super) struct Problem {
     text: String,
     /// Whether the server has said that the object does not exist. The status 404 alone does not say so.
     pub(super) is_missing_object: bool,
+    pub(super) retry: Retry,
 }
 
 impl Problem {
     fn new(cause: &str, evidence: &str, remedy: &str) -> Self {
-        Self { text: format!("{cause} ({evidence}); {remedy}"), is_missing_object: false }
+        Self { text: format!("{cause} ({evidence}); {remedy}"), is_missing_object: false, retry: Retry::Never }
+    }
+
+    pub(super) fn stalled(limit: Duration) -> Self {
+        let evidence = format!("nothing was received for {} s", limit.as_secs());
+        let remedy = "check the S3 server and any proxy, and on a slow link lower --jobs";
+        Self { retry: Retry::WithLongerTimeout, ..Self::new("the request has stalled", &evidence, remedy) }
+    }
+
+    pub(super) fn partial_listing(evidence: &str) -> Self {
+        Self::new(
+            "the S3 server's listing is incomplete",
+            evidence,
+            "the server and any proxy must support ListObjectsV2",
+        )
+    }
+
+    /// What is wrong with a page of a listing. The library takes any page without a token for the last.
+    pub(super) fn of_listing(body: &str) -> Option<Self> {
+        let Ok(page) = quick_xml::de::from_str::<ListingPage>(body) else {
+            return Some(Self { retry: Retry::Persistently, ..Self::partial_listing("its XML is cut off or invalid") });
+        };
+        let is_last = matches!(page.is_truncated.trim().to_ascii_lowercase().as_str(), "" | "false" | "0");
+        (!is_last && page.next_continuation_token.is_empty())
+            .then(|| Self::partial_listing("it is truncated, but has no continuation token"))
     }
 
     /// The library has rejected a response that looked like a success.
@@ -61,15 +89,24 @@ struct ErrorElement {
     region: Option<String>,
 }
 
+/// The elements of a listing that show whether it continues.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ListingPage {
+    is_truncated: String,
+    next_continuation_token: String,
+}
+
 /// The receiver of a request.
-pub(super) struct Server<'a> {
+#[derive(Clone)]
+pub(super) struct Server {
     pub(super) address: String,
     /// Otherwise it provides credentials.
     pub(super) is_s3: bool,
-    pub(super) secrets: &'a Secrets,
+    pub(super) secrets: Secrets,
 }
 
-impl Server<'_> {
+impl Server {
     /// No complete response has arrived.
     pub(super) fn unreachable(&self, error: &(dyn Error + 'static)) -> Problem {
         let evidence = innermost(error);
@@ -82,7 +119,8 @@ impl Server<'_> {
         } else {
             CHECK_ROLE
         };
-        Problem::new(&format!("the connection to {} failed", self.address), &self.secrets.quote(&evidence), remedy)
+        let cause = format!("the connection to {} failed", self.address);
+        Problem { retry: Retry::Persistently, ..Problem::new(&cause, &self.secrets.quote(&evidence), remedy) }
     }
 
     /// The response is an error, or not from S3. `region` is the bucket's, if a header names it.
@@ -99,6 +137,9 @@ impl Server<'_> {
         // Servers report some causes under general codes.
         let said = format!("{code} {message}").to_ascii_lowercase();
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| said.contains(phrase));
+        // S3 reports a failure under the status 200 if it has already sent that. A bulk deletion always does.
+        let has_failed_late = status.is_success() && !code.is_empty() && !body.contains("<DeleteResult");
+        let retry = Retry::of(if has_failed_late { 500 } else { status.as_u16() }, &code);
         let (cause, remedy) = match (code.as_str(), status.as_u16()) {
             _ if !self.is_s3 => ("no credentials were obtained", CHECK_ROLE),
             ("InvalidAccessKeyId", _) => {
@@ -133,6 +174,15 @@ impl Server<'_> {
             }
             ("SlowDown", _) | (_, 429) => ("the S3 server is overloaded", "if this persists, lower --jobs"),
             (_, 500..) => ("the S3 server is unavailable", "if this persists, check the server and any proxy"),
+            ("RequestTimeout", _) | (_, 408) => {
+                ("the request arrived too slowly", "if this persists, check the network, or lower --jobs")
+            }
+            ("ConditionalRequestConflict" | "OperationAborted", _) => {
+                ("another request is changing the object", "run one backup at a time for each destination")
+            }
+            _ if retry == Retry::Persistently => {
+                ("the S3 server reports a temporary failure", "if this persists, check the server and any proxy")
+            }
             (_, 413) => ("the file is too large for the server or a proxy", "raise its limit on a request's size"),
             ("", _) if !body.is_empty() || !matches!(status.as_u16(), 401 | 403) => {
                 ("the response is not from an S3 server", CHECK_ENDPOINT)
@@ -144,7 +194,7 @@ impl Server<'_> {
             ),
             _ => ("the S3 server rejects the request", "check the endpoint, and see the server's log"),
         };
-        Problem { is_missing_object: code == "NoSuchKey", ..Problem::new(cause, &evidence, remedy) }
+        Problem { is_missing_object: code == "NoSuchKey", retry, ..Problem::new(cause, &evidence, remedy) }
     }
 }
 

@@ -4,6 +4,7 @@
 //! endpoint says so, and no error quotes a credential.
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::client::HttpConnector;
 use object_store::path::Path;
 use object_store::{Certificate, ClientConfigKey, ClientOptions};
 
@@ -12,9 +13,6 @@ use super::problem::Secrets;
 use super::store::Store;
 use super::transport::Connector;
 use crate::error::{Error, Result};
-
-/// For one file. The library's default of 30 seconds is too short for parallel uploads on a slow link.
-const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
 /// The S3 settings that do not come from the `AWS_*` environment variables.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +31,12 @@ impl S3Options {
 }
 
 /// Opens `bucket/prefix`.
-pub(super) fn open(location: &str, options: &S3Options, variables: Vec<(String, String)>) -> Result<Store> {
+pub(super) fn open(
+    location: &str,
+    options: &S3Options,
+    variables: Vec<(String, String)>,
+    network: impl HttpConnector,
+) -> Result<Store> {
     let (bucket, prefix) = location.split_once('/').unwrap_or((location, ""));
     if bucket.is_empty() || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)) {
         return Err(refused(
@@ -74,13 +77,15 @@ pub(super) fn open(location: &str, options: &S3Options, variables: Vec<(String, 
     // reqwest is built without a default provider. An error means that the process already has one.
     #[allow(deprecated, reason = "it has no post-quantum algorithms, but it is the provider that tonic uses")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    Store::remote(Bucket::new(builder.with_http_connector(Connector(secrets.clone()))), prefix, secrets)
-        .map_err(|error| refused(format!("invalid S3 configuration: {error}")))
+    let bucket = Bucket::new(builder.with_http_connector(Connector { network, secrets: secrets.clone() }))
+        .map_err(|error| refused(format!("invalid S3 configuration: {error}")))?;
+    Ok(Store::remote(bucket, prefix, secrets))
 }
 
 fn from_variables(mut variables: Vec<(String, String)>) -> Result<AmazonS3Builder> {
     variables.retain(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
-    let mut client = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    // A limit on the whole request would end a slow transfer. The `retry` module ends a stalled one.
+    let mut client = ClientOptions::new().with_timeout_disabled();
     if let Some((_, path)) = variables.iter().find(|(name, _)| name == "AWS_CA_BUNDLE") {
         let unusable = |reason: String| refused(format!("AWS_CA_BUNDLE: {path}: {reason}"));
         let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 
 use super::access::Access;
 use super::bucket::Bucket;
@@ -18,15 +18,16 @@ use super::{Created, Files, ReadError, directory};
 use crate::error::{Error, Result};
 use crate::work::{Observer, blocking};
 
+const PARALLEL_LISTINGS: usize = 16;
+
 pub(super) struct Store {
-    objects: Arc<dyn ObjectStore>,
     prefix: Path,
     backend: Backend,
     outages: Outages,
 }
 
 enum Backend {
-    Directory(PathBuf, Access),
+    Directory { root: PathBuf, access: Access, objects: LocalFileSystem },
     Bucket(Box<Bucket>, Secrets),
 }
 
@@ -46,9 +47,8 @@ impl From<Failure> for String {
 }
 
 impl Store {
-    pub(super) fn remote(bucket: Bucket, prefix: Path, secrets: Secrets) -> object_store::Result<Self> {
-        let objects = bucket.reader()?;
-        Ok(Self { objects, prefix, backend: Backend::Bucket(Box::new(bucket), secrets), outages: Outages::default() })
+    pub(super) fn remote(bucket: Bucket, prefix: Path, secrets: Secrets) -> Self {
+        Self { prefix, backend: Backend::Bucket(Box::new(bucket), secrets), outages: Outages::default() }
     }
 
     /// The first write creates the directory and its parents.
@@ -64,19 +64,63 @@ impl Store {
         directory.extend(absolute.components().skip(existing.components().count()));
         let prefix = Path::from_absolute_path(&directory).map_err(|error| invalid(error.to_string()))?;
         // Without this option, neither files nor directories are synced.
-        let objects = Arc::new(LocalFileSystem::new().with_fsync(true));
-        Ok(Self { objects, prefix, backend: Backend::Directory(directory, access), outages: Outages::default() })
+        let objects = LocalFileSystem::new().with_fsync(true);
+        Ok(Self {
+            prefix,
+            backend: Backend::Directory { root: directory, access, objects },
+            outages: Outages::default(),
+        })
+    }
+
+    async fn read(&self, path: &Path) -> object_store::Result<Bytes> {
+        match &self.backend {
+            Backend::Bucket(bucket, _) => bucket.get(path).await,
+            Backend::Directory { objects, .. } => objects.get(path).await?.bytes().await,
+        }
+    }
+
+    async fn remove(&self, path: &Path) -> object_store::Result<()> {
+        match &self.backend {
+            Backend::Bucket(bucket, _) => bucket.delete(path).await,
+            Backend::Directory { objects, .. } => objects.delete(path).await,
+        }
+    }
+
+    async fn objects_below(&self, directory: &Path) -> object_store::Result<Vec<ObjectMeta>> {
+        match &self.backend {
+            Backend::Bucket(bucket, _) => Ok(bucket.list(directory, None).await?.objects),
+            Backend::Directory { objects, .. } => objects.list(Some(directory)).try_collect().await,
+        }
+    }
+
+    /// The directories and objects in a directory. An empty local directory counts, as the sign of an unfinished copy.
+    async fn entries(&self, path: &str) -> Result<ListResult, Failure> {
+        let directory = self.absolute(path);
+        let bucket = match &self.backend {
+            Backend::Bucket(bucket, _) => bucket,
+            Backend::Directory { objects, .. } => {
+                return self.request("list", path, objects.list_with_delimiter(Some(&directory))).await;
+            }
+        };
+        let listed = self.request("list", path, bucket.list(&directory, Some("/"))).await?;
+        let unless_empty = |inner: Path| async move {
+            let is_empty = self.request("list", &self.relative(&inner), bucket.is_empty(&inner)).await?;
+            Ok::<_, Failure>((!is_empty).then_some(inner))
+        };
+        let checked = stream::iter(listed.common_prefixes).map(unless_empty).buffered(PARALLEL_LISTINGS);
+        let common_prefixes = checked.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+        Ok(ListResult { common_prefixes, ..listed })
     }
 
     async fn write(&self, path: &str, contents: Bytes, mode: PutMode) -> object_store::Result<()> {
-        let (file, access) = match &self.backend {
+        let (file, access, objects) = match &self.backend {
             Backend::Bucket(bucket, _) => return bucket.put(&self.absolute(path), contents, mode).await,
-            Backend::Directory(root, access) => (root.join(path), *access),
+            Backend::Directory { root, access, objects } => (root.join(path), *access, objects),
         };
         let failed = |error: std::io::Error| object_store::Error::Generic { store: "directory", source: error.into() };
         let parent = file.parent().unwrap_or(&file).to_owned();
         blocking(move || access.create_directory(&parent)).await.map_err(failed)?;
-        self.objects.put_opts(&self.absolute(path), contents.into(), mode.into()).await?;
+        objects.put_opts(&self.absolute(path), contents.into(), mode.into()).await?;
         blocking(move || access.apply(&file)).await.map_err(failed)
     }
 
@@ -100,7 +144,7 @@ impl Store {
         self.outages.watch(&action, request).await.map_err(|(error, problem)| {
             let is_missing_object = problem.as_ref().is_some_and(|problem| problem.is_missing_object);
             let reason = match &self.backend {
-                Backend::Directory(..) => problem::of_directory(&error),
+                Backend::Directory { .. } => problem::of_directory(&error),
                 Backend::Bucket(_, secrets) => {
                     problem.unwrap_or_else(|| Problem::unusable(&error, secrets)).to_string()
                 }
@@ -113,7 +157,7 @@ impl Store {
     /// too, which must neither make a backup look damaged nor a file deleted.
     async fn confirm_missing(&self, path: &str, failure: Failure) -> Result<(), String> {
         let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let is_certain = failure.is_missing_object || matches!(self.backend, Backend::Directory(..));
+        let is_certain = failure.is_missing_object || matches!(self.backend, Backend::Directory { .. });
         let is_missing = matches!(failure.error, object_store::Error::NotFound { .. })
             && (is_certain || self.names(parent).await.is_ok_and(|names| names.iter().all(|other| other != name)));
         if is_missing { Ok(()) } else { Err(failure.text) }
@@ -126,13 +170,12 @@ impl Files for Store {
     }
 
     fn local_path(&self) -> Option<&std::path::Path> {
-        if let Backend::Directory(root, _) = &self.backend { Some(root) } else { None }
+        if let Backend::Directory { root, .. } = &self.backend { Some(root) } else { None }
     }
 
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>> {
         Box::pin(async move {
-            let read = async { self.objects.get(&self.absolute(path)).await?.bytes().await };
-            match self.request("read", path, read).await {
+            match self.request("read", path, self.read(&self.absolute(path))).await {
                 Ok(contents) => Ok(Some(contents)),
                 Err(Failure { error, .. }) if is_media_error(&error) => {
                     Err(ReadError::Unreadable(problem::innermost(&error)))
@@ -161,7 +204,7 @@ impl Files for Store {
 
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            match self.request("delete", path, self.objects.delete(&self.absolute(path))).await {
+            match self.request("delete", path, self.remove(&self.absolute(path))).await {
                 Ok(()) => Ok(()),
                 Err(failure) => self.confirm_missing(path, failure).await,
             }
@@ -171,7 +214,7 @@ impl Files for Store {
     fn names<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
             let directory = self.absolute(path);
-            let top = self.request("list", path, self.objects.list_with_delimiter(Some(&directory))).await?;
+            let top = self.entries(path).await?;
             let paths = top.common_prefixes.iter().chain(top.objects.iter().map(|object| &object.location));
             // S3 consoles create a directory as an empty object with the directory's own name.
             Ok(paths.filter(|path| **path != directory).filter_map(|path| Some(path.filename()?.to_owned())).collect())
@@ -180,15 +223,14 @@ impl Files for Store {
 
     fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
-            let objects = self.objects.list(Some(&self.absolute(directory)));
-            let files = objects.map_ok(|object| self.relative(&object.location));
-            Ok(self.request("list", directory, files.try_collect()).await?)
+            let objects = self.request("list", directory, self.objects_below(&self.absolute(directory))).await?;
+            Ok(objects.iter().map(|object| self.relative(&object.location)).collect())
         })
     }
 
     fn remove_temporaries<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            if let Backend::Directory(root, _) = &self.backend {
+            if let Backend::Directory { root, .. } = &self.backend {
                 let path = root.join(directory);
                 blocking(move || directory::remove_temporaries(&path)).await;
             }

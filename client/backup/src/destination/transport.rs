@@ -1,24 +1,28 @@
-//! The HTTP client below `object_store`, which sees every try of a request and records why it failed.
+//! The HTTP client below `object_store`, which sees every try of a request and records its progress or failure.
 //!
 //! Invariant: a web page with the status 200 is a failure, and never an empty listing, a file or a completed write.
 
 use async_trait::async_trait;
+use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 use reqwest::Method;
 
-use super::outage;
 use super::problem::{Problem, Secrets, Server};
+use super::{outage, retry};
 
 #[derive(Debug)]
-pub(super) struct Connector(pub(super) Secrets);
+pub(super) struct Connector<N> {
+    pub(super) network: N,
+    pub(super) secrets: Secrets,
+}
 
-impl HttpConnector for Connector {
+impl<N: HttpConnector> HttpConnector for Connector<N> {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
-        Ok(HttpClient::new(Transport { client, secrets: self.0.clone() }))
+        let client = self.network.connect(options)?;
+        Ok(HttpClient::new(Transport { client, secrets: self.secrets.clone() }))
     }
 }
 
@@ -35,7 +39,7 @@ impl HttpService for Transport {
         let server = Server {
             address: address.unwrap_or_default().to_owned(),
             is_s3: request.headers().contains_key("x-amz-content-sha256"),
-            secrets: &self.secrets,
+            secrets: self.secrets.clone(),
         };
         match self.exchange(&server, request).await {
             Ok((response, problem)) => {
@@ -47,12 +51,7 @@ impl HttpService for Transport {
             }
             Err(error) => {
                 outage::record(Some(server.unreachable(&error)));
-                // After a broken connection the library would not repeat a deletion, a conditional write or a
-                // half-read listing. All our requests may be repeated.
-                Err(match error.kind() {
-                    HttpErrorKind::Interrupted | HttpErrorKind::Decode => HttpError::new(HttpErrorKind::Request, error),
-                    _ => error,
-                })
+                Err(error)
             }
         }
     }
@@ -61,16 +60,18 @@ impl HttpService for Transport {
 impl Transport {
     async fn exchange(
         &self,
-        server: &Server<'_>,
+        server: &Server,
         request: HttpRequest,
     ) -> Result<(HttpResponse, Option<Problem>), HttpError> {
         let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type="));
         let is_download = request.method() == Method::GET && !is_listing;
         let (head, body) = self.client.execute(request).await?.into_parts();
+        retry::record_progress();
+        let body = watched(body, server.clone());
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
         let is_html = header("content-type").is_some_and(|kind| kind.starts_with("text/html"));
         if head.status.is_success() && is_download && !is_html {
-            // The library resumes a broken download.
+            // The caller keeps what arrives, so that it can resume a broken download.
             return Ok((HttpResponse::from_parts(head, body), None));
         }
         let body = body.bytes().await?;
@@ -81,8 +82,25 @@ impl Transport {
             // No file of a backup starts like markup. A bulk deletion reports each key's error under the status 200.
             !(text.trim_start().starts_with('<') && (is_html || text.contains("<Error>")))
         };
-        let has_failed = !(head.status.is_success() && is_expected);
-        let problem = has_failed.then(|| server.rejected(head.status, header("x-amz-bucket-region"), &text));
+        let problem = if !(head.status.is_success() && is_expected) {
+            Some(server.rejected(head.status, header("x-amz-bucket-region"), &text))
+        } else if is_listing {
+            Problem::of_listing(&text)
+        } else {
+            None
+        };
         Ok((HttpResponse::from_parts(head, body.into()), problem))
     }
+}
+
+/// The same body, which records its progress and its failure.
+fn watched(body: HttpResponseBody, server: Server) -> HttpResponseBody {
+    let body = body.map_frame(|frame| {
+        retry::record_progress();
+        frame
+    });
+    HttpResponseBody::new(body.map_err(move |error| {
+        outage::record(Some(server.unreachable(&error)));
+        error
+    }))
 }

@@ -72,6 +72,11 @@ pub(crate) fn is_file_name(name: &str) -> bool {
     name == "manifest.json" || role_of(name).is_some()
 }
 
+/// Whether the directory of a chain, a backup or an attempt can have this name.
+pub(crate) fn is_directory_name(name: &str) -> bool {
+    chain_number_of(name).is_some() || number_of(name).is_some() || is_id(name)
+}
+
 fn role_of(name: &str) -> Option<Role> {
     if name == "plan" {
         return Some(Role::Plan);
