@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use proto::featurepb::StoreReport;
-use proto::healthpb::{DiskCondition, ReplicaReport, StoreHealth};
+use proto::healthpb::{CompareClocksRequest, DiskCondition, ReplicaReport, StoreHealth};
 use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{RegionHeartbeatRequest, StoreStats};
+use scheduler::ext::clocks::LeaderClocks;
 use scheduler::ext::health::{HealthProblem, Kind};
 
 use crate::obedient::Park;
@@ -33,6 +34,15 @@ pub enum Fault {
     FullDisk,
     /// Its followers stay behind, which only their leaders notice.
     Lagging,
+    /// Like a hung disk that no report shows.
+    NoHeartbeats,
+    /// It runs the first release, which sends only heartbeats.
+    Outdated,
+    /// It cannot read the peer with this id, which still votes.
+    Corrupted(u64),
+    /// Only an exact split could divide region 1.
+    Unsplittable,
+    FastClock,
 }
 
 pub struct Faulty {
@@ -44,6 +54,8 @@ pub struct Faulty {
     advanced: BTreeMap<u64, bool>,
     /// When a peer last changed, a snapshot advanced, or health promised no repair.
     pub progress_ms: u64,
+    /// Whether the survivors of a majority loss continue without the removed stores.
+    pub survivors_resume: bool,
 }
 
 pub fn peers(region: &RegionHeartbeatRequest) -> &[Peer] {
@@ -57,7 +69,14 @@ impl Faulty {
         let mut park = park.with(|it| (it.max_store_down_seconds, it.balance_regions) = (40, balances));
         park.is_strict = false;
         let (faults, progress_ms) = (faults.iter().copied().collect(), park.now_ms);
-        Self { park, faults, received: BTreeMap::new(), advanced: BTreeMap::new(), progress_ms }
+        Self {
+            park,
+            faults,
+            received: BTreeMap::new(),
+            advanced: BTreeMap::new(),
+            progress_ms,
+            survivors_resume: false,
+        }
     }
 
     pub fn has(&self, store: u64, fault: Fault) -> bool {
@@ -95,17 +114,23 @@ impl Faulty {
 
     fn second(&mut self) {
         self.park.now_ms += 1000;
+        self.park.alive.retain(|id| self.park.cluster.stores().get_live(*id).is_ok());
         let stores = Vec::from_iter(self.park.alive.iter().copied().filter(|id| !self.has(*id, Fault::CutOff)));
         stores.iter().for_each(|id| self.report(*id));
         self.park.cluster.tick_health();
         for id in stores {
-            if (self.park.now_ms / 1000 + id / 2).is_multiple_of(10) && !self.has(id, Fault::HungDisk) {
+            let is_blocked = self.has(id, Fault::HungDisk) || self.has(id, Fault::NoHeartbeats) || self.is_removed(id);
+            if (self.park.now_ms / 1000 + id / 2).is_multiple_of(10) && !is_blocked {
                 self.heartbeat(id);
             }
         }
         for id in Vec::from_iter(self.park.regions.keys().copied()) {
             self.step_region(id);
         }
+    }
+
+    fn is_removed(&self, store: u64) -> bool {
+        self.park.cluster.stores().get(store).is_ok_and(|store| store.is_tombstone())
     }
 
     fn reaches(&self, from: u64, to: u64) -> bool {
@@ -123,24 +148,33 @@ impl Faulty {
         let voters = || peers(region).iter().filter(|peer| peer.role() == PeerRole::Voter).map(|peer| peer.store_id);
         let works =
             |id: &u64| self.reaches(leader, *id) && self.reaches(*id, leader) && !self.has(*id, Fault::HungDisk);
-        works(&leader) && 2 * voters().filter(works).count() > voters().count()
+        let (all, removed) = (voters().count(), voters().filter(|id| self.is_removed(*id)).count());
+        let counted = if self.survivors_resume && 2 * removed >= all { all - removed } else { all };
+        works(&leader) && 2 * voters().filter(works).count() > counted
     }
 
     fn report(&mut self, store_id: u64) {
+        if self.has(store_id, Fault::Outdated) {
+            return;
+        }
         let pings = |other| self.reaches(store_id, other) || self.replicas(other).next().is_some();
         let others = self.replicas(store_id).flat_map(peers).map(|peer| peer.store_id);
         let unheard_stores = others.filter(|other| !(self.reaches(*other, store_id) && pings(*other))).collect();
         let led = self
             .replicas(store_id)
             .filter(|it| it.leader.unwrap().store_id == store_id && self.has_quorum(it, store_id));
-        let (mut serving_regions, mut replicas) = (Vec::new(), ReplicaReport::default());
+        let (mut serving_regions, mut read_only_regions, mut replicas) =
+            (Vec::new(), Vec::new(), ReplicaReport::default());
         (replicas.store_id, replicas.lacks_space) = (store_id, self.has(store_id, Fault::FullDisk));
         for region in led {
             let id = region.region.as_ref().unwrap().id;
             serving_regions.push(id);
-            let voters =
-                peers(region).iter().filter(|it| it.role() == PeerRole::Voter && !region.pending_peers.contains(it));
-            for other in voters.map(|peer| peer.store_id) {
+            let voters = || peers(region).iter().filter(|it| it.role() == PeerRole::Voter);
+            let full = voters().filter(|it| self.has(it.store_id, Fault::FullDisk)).count();
+            if replicas.lacks_space || 2 * full >= voters().count() {
+                read_only_regions.push(id);
+            }
+            for other in voters().filter(|it| !region.pending_peers.contains(it)).map(|peer| peer.store_id) {
                 let is_linked = self.reaches(store_id, other) && self.reaches(other, store_id);
                 if other == store_id || is_linked && !self.has(other, Fault::Lagging) {
                     replicas.current.entry(other).or_default().ids.push(id);
@@ -152,19 +186,35 @@ impl Faulty {
             Some(Fault::HungDisk) => DiskCondition::Hung,
             _ => DiskCondition::Healthy,
         };
+        let unsplittable_regions = Vec::from_iter(self.has(store_id, Fault::Unsplittable).then_some(1));
+        let now_ms = self.park.now_ms;
+        let wall_ms = now_ms + if self.has(store_id, Fault::FastClock) { 60_000 } else { 0 };
+        let clock = CompareClocksRequest { store_id, wall_ms, token: now_ms, ..Default::default() };
         let (cluster, format) = (&mut self.park.cluster, proto::format::CURRENT);
-        cluster.report_store(StoreReport { store_id, format, unheard_stores, ..Default::default() }).unwrap();
+        cluster.compare_clocks(&clock, LeaderClocks::new(0, now_ms, now_ms, now_ms), &BTreeMap::new());
+        cluster
+            .report_store(StoreReport { store_id, format, unheard_stores, unsplittable_regions, ..Default::default() })
+            .unwrap();
         cluster.report_replicas(replicas).unwrap();
         cluster
-            .report_health(StoreHealth { store_id, serving_regions, disk: disk.into(), ..Default::default() })
+            .report_health(StoreHealth {
+                store_id,
+                serving_regions,
+                read_only_regions,
+                disk: disk.into(),
+                ..Default::default()
+            })
             .unwrap();
     }
 
     fn heartbeat(&mut self, store_id: u64) {
         let created = self.park.regions.values().flat_map(peers).filter(|peer| peer.store_id == store_id).count();
         let count = if self.has(store_id, Fault::Unreachable) { self.replicas(store_id).count() } else { created };
+        let is_corrupted = |peer: &Peer| self.has(store_id, Fault::Corrupted(peer.id));
+        let corrupted = self.park.regions.iter().filter(|(_, region)| peers(region).iter().any(is_corrupted));
         let stats = StoreStats {
             store_id,
+            damaged_regions_id: corrupted.map(|(id, _)| *id).collect(),
             region_count: count as u32,
             capacity: 200 << 30,
             available: if self.has(store_id, Fault::FullDisk) { 0 } else { 100 << 30 },
@@ -172,7 +222,11 @@ impl Faulty {
             ..Default::default()
         };
         self.park.cluster.store_heartbeat(stats, self.park.now_ms).unwrap();
-        self.park.look();
+        // Until then, the scheduler has no ids for new peers.
+        if self.park.cluster.check_stores_reported().is_ok() {
+            self.park.cluster.replace_corrupted(store_id, self.park.now_ms).unwrap();
+            self.park.look();
+        }
         if !crate::advice::check(self) {
             self.progress_ms = self.park.now_ms;
         }

@@ -6,6 +6,7 @@ mod advice;
 mod any_order;
 mod availability;
 mod clients;
+mod cures;
 mod disks;
 mod faulty;
 mod health;

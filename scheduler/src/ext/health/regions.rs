@@ -160,7 +160,8 @@ impl<E: Engine> Cluster<E> {
                 "Resolve the stores' problems, and read the log of the region's leader".to_owned()
             }
             Ok(()) => format!(
-                "The scheduler tries every possible target in turn. Check {}, or add a store",
+                "The scheduler tries every possible target in turn. Check {}, or add a store. If that one \
+                 fails too, look for failed snapshots in the log of the region's leader",
                 stores_text(failed)
             ),
         };
@@ -187,7 +188,8 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionLost,
                 Critical,
                 "without any replica: all replicas were on removed stores. The affected keys are unavailable.",
-                "Other stores may have old copies in quarantine: tinykv-ctl quarantine list --data DIR",
+                "Restore a backup of the cluster. Other stores may have old copies in quarantine: tinykv-ctl \
+                 quarantine list --data DIR",
             ),
             Diagnosis::NoQuorum => problem(
                 Kind::RegionNoQuorum,
@@ -232,7 +234,7 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionReadOnly,
                 Critical,
                 "rejecting writes for lack of disk space.",
-                "Free up disk space on their stores, or add stores.",
+                "Free up disk space on their stores, or follow the advice for each store with low-disk.",
             ),
             Diagnosis::Observed(Symptom::Gap) => problem(
                 Kind::RegionGap,

@@ -155,7 +155,7 @@ impl<E: Engine> Cluster<E> {
                 Kind::StoreDown,
                 Warning,
                 format!("Store {id} at {address} is down, and no longer holds any replicas."),
-                &format!("Restart it, or remove it permanently: tinykv-ctl store remove {id}"),
+                &self.empty_store_remedy(store),
             ),
             Health::Down => {
                 let cause =
@@ -194,6 +194,17 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
+    /// The remedy for a store that is down, and that no known region lists.
+    fn empty_store_remedy(&self, store: &StoreInfo) -> String {
+        // Without a heartbeat to this scheduler leader, only the regions can confirm that it is empty.
+        let (id, is_unheard) = (store.meta.id, store.stats.is_none());
+        if self.region_beside_gap().is_some() || (is_unheard && self.ext.monitor.suspects().next().is_some()) {
+            return "Restart it, and keep its data: regions that do not report may have replicas there.".to_owned();
+        }
+        let force = if is_unheard { " --force" } else { "" };
+        format!("Restart it, or remove it permanently: tinykv-ctl store remove {id}{force}")
+    }
+
     fn corruption_problem(&self, view: &View<'_>, store: &StoreInfo) -> Option<HealthProblem> {
         let (id, corrupted) = (store.meta.id, store.corrupted_regions());
         if corrupted.is_empty() || store.is_tombstone() {
@@ -227,18 +238,32 @@ impl<E: Engine> Cluster<E> {
         let regions = || self.regions.all_on_store(id).take(SAMPLED_REGIONS);
         let can_move = |region| view.store(id).is_some_and(|store| relief::target(view, region, store).is_some());
         let has_place = |region| view.best_target(region, Some(id)).is_some();
-        match id {
-            _ if regions().next().is_none() => {
-                format!("It holds no replicas. Delete other files from its disk, or run: tinykv-ctl store remove {id}")
+        let stats = self.stores.get(id).ok().and_then(|store| store.stats.as_ref());
+        let action = match regions().next() {
+            None if stats.is_some_and(|stats| stats.region_count > 0) => {
+                return "Its replicas have moved, and it is deleting them. If this lasts, free up disk space."
+                    .to_owned();
             }
-            _ if !self.schedule.balance_regions => {
-                "Free up disk space, or let its replicas move: tinykv-ctl scheduler set balance-regions on".to_owned()
+            None => {
+                return format!(
+                    "It holds no replicas. Delete other files from its disk, or run: tinykv-ctl store remove {id}"
+                );
             }
-            _ if regions().any(|region| view.is_busy(region) || can_move(region)) => {
+            _ if regions().any(|region| view.is_busy(region) || can_move(region)) => None,
+            _ if regions().any(has_place) => Some("add a store in its failure domain"),
+            _ => Some("add a store"),
+        };
+        let enable = "let its replicas move: tinykv-ctl scheduler set balance-regions on";
+        match (action, self.schedule.balance_regions) {
+            (Some(action), true) => format!("Free up disk space, or {action}."),
+            (Some(action), false) => format!("Free up disk space, or {action} and {enable}"),
+            (None, false) => format!("Free up disk space, or {enable}"),
+            (None, true) if regions().any(|region| view.is_busy(region) || view.is_stable(region, id)) => {
                 "The scheduler moves its replicas to other stores. If this lasts, free up disk space.".to_owned()
             }
-            _ if regions().any(has_place) => "Free up disk space, or add a store in its failure domain.".to_owned(),
-            _ => "Free up disk space, or add a store.".to_owned(),
+            (None, true) => {
+                "Free up disk space, or resolve the other problems so that its replicas can move.".to_owned()
+            }
         }
     }
 
