@@ -141,7 +141,7 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Checks that the store itself reports no replicas, because a restored scheduler may not know all regions yet. A
-    /// store that is down is exempt: all leaders have reported by then, and its last heartbeat predates the rebuild.
+    /// store that is down is exempt unless a region is missing from the map: its last heartbeat predates the rebuild.
     fn check_reports_empty(&self, store: &StoreInfo) -> Result<()> {
         let id = store.meta.id;
         if self.unreported.contains(&id) {
@@ -150,9 +150,16 @@ impl<E: Engine> Cluster<E> {
                  and try again in a minute, or discard its data with --force"
             )));
         }
+        let is_down = store.is_down(self.max_down_ms());
+        if is_down && check_cover(&Vec::from_iter(self.regions.iter())).is_err() {
+            return Err(Error::invalid(format!(
+                "store {id} may hold replicas of a region that has not reported: start it, or discard its data with \
+                 --force"
+            )));
+        }
         match store.stats.as_ref().map_or(0, |stats| stats.region_count) {
             0 => Ok(()),
-            _ if store.is_down(self.max_down_ms()) || self.is_empty_store(store) => Ok(()),
+            _ if is_down || self.is_empty_store(store) => Ok(()),
             held => Err(Error::invalid(format!(
                 "store {id} reports {} that no region leader has reported yet: try again in a minute, or, if the \
                  store is stopped, discard its data with --force",

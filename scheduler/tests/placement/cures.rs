@@ -242,3 +242,12 @@ fn every_kind_of_problem_has_a_case() {
         assert!(read_to_string(format!("../{file}")).expect(file).contains(&format!("fn {name}()")), "no test {test}");
     }
 }
+
+#[test]
+fn a_store_that_may_hold_a_missing_region_is_removed_only_by_force() {
+    let mut trial = CureTrial { world: Faulty::new(5, 2, true, &[]), advice: None, lasted: 0 };
+    trial.perform("stop 4 5; split; wait 60");
+    let error = trial.run_ctl(&["store", "remove", "4"]).unwrap_err().to_string();
+    assert!(error.contains("a region that has not reported"), "{error}");
+    trial.perform("store remove 4 --force");
+}

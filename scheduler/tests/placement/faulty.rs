@@ -174,7 +174,8 @@ impl Faulty {
             if replicas.lacks_space || 2 * full >= voters().count() {
                 read_only_regions.push(id);
             }
-            for other in voters().filter(|it| !region.pending_peers.contains(it)).map(|peer| peer.store_id) {
+            for other in peers(region).iter().filter(|it| !region.pending_peers.contains(it)).map(|peer| peer.store_id)
+            {
                 let is_linked = self.reaches(store_id, other) && self.reaches(other, store_id);
                 if other == store_id || is_linked && !self.has(other, Fault::Lagging) {
                     replicas.current.entry(other).or_default().ids.push(id);

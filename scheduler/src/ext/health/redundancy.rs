@@ -1,6 +1,7 @@
 //! Decides whether stores can stop now. `tinykv-ctl`, the list of problems and a store's readiness all ask here.
 //!
-//! A store can stop if each of its regions has a quorum of current voters on other stores that work and hear each other.
+//! A store can stop if each of its regions has a quorum of current voters on other stores that work, and that hear
+//! each other.
 //!
 //! Owner: the [`Cluster`]. Invariant H-STOP: a yes needs evidence for every region concerned, so silence means no.
 
