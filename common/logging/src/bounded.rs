@@ -12,7 +12,7 @@ const LIMIT: Duration = Duration::from_secs(2);
 /// Runs `write`. Returns its thread if it has not finished within the limit.
 pub(crate) fn run(write: impl FnOnce() + Send + 'static) -> Option<JoinHandle<()>> {
     let write = Arc::new(Mutex::new(Some(write)));
-    let (done, finished) = mpsc::channel();
+    let (done, finished) = mpsc::sync_channel(1);
     let task = move || {
         if let Some(write) = write.lock().unwrap_or_else(PoisonError::into_inner).take() {
             write();

@@ -102,7 +102,7 @@ mod tests {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "--nocapture", thread::current().name().unwrap()]).env(IS_CHILD, "1");
         let mut child = command.stdout(Stdio::piped()).stderr(OwnedFd::from(stream)).spawn().unwrap();
-        let (mut stdout, (closed, ended)) = (child.stdout.take().unwrap(), mpsc::channel());
+        let (mut stdout, (closed, ended)) = (child.stdout.take().unwrap(), mpsc::sync_channel(1));
         thread::spawn(move || closed.send(io::copy(&mut stdout, &mut io::sink())));
         if ended.recv_timeout(Duration::from_secs(60)).is_err() {
             child.kill().unwrap();
