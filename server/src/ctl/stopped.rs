@@ -2,6 +2,7 @@
 //!
 //! Reads only. The folder is locked meanwhile, so that no store starts on it and changes what is being read.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -39,7 +40,12 @@ impl StoppedStore {
             return Err(Error::DataDir { path: path.to_path_buf(), reason: reason.to_owned() });
         }
         // This may create LOCK, and rewrite KIND.
-        let folder = owner::as_owner_of(&path.join("KIND"), || DataDir::open(path, Kind::Replicated))?;
+        let open = || DataDir::open(path, Kind::Replicated);
+        let folder = match owner::as_owner_of(&path.join("KIND"), open) {
+            // LOCK or the directory may already belong to root.
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => open()?,
+            opened => opened?,
+        };
         if folder.owner().is_none() {
             let reason = "the store's first start was interrupted, so the directory holds no data yet".to_owned();
             return Err(Error::DataDir { path: path.to_path_buf(), reason });

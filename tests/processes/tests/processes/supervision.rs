@@ -182,4 +182,10 @@ async fn offline_commands_leave_all_files_to_the_owner_of_the_directory() {
         assert_eq!(owner(&path), owner(cluster.folder()), "{}", path.display());
     }
     assert_eq!(key.metadata().unwrap().mode() & 0o777, 0o640);
+
+    // An earlier release left this file to the user who ran the command.
+    let lock = cluster.data_dir(0).join("LOCK");
+    fs::remove_file(&lock).unwrap();
+    File::create(lock).unwrap();
+    run("raft state --data store-0");
 }
