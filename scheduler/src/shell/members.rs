@@ -270,7 +270,31 @@ async fn tell_others<E: Engine>(node: &Node<E>, others: Endpoints) -> client::Re
 
 #[cfg(test)]
 mod tests {
+    use proto::pdpb::pd_server::Pd;
+
     use super::*;
+    use crate::shell::{self, ServeOptions, clock::SystemClock, pd::PdService, server};
+    use crate::{group, state};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scheduler_lists_its_group_before_its_first_snapshot() {
+        let options = ServeOptions {
+            identity: shell::Identity { name: "new".into(), advertise_addr: "127.0.0.1:0".into() },
+            state: state::Options { new_cluster_id: None, max_peer_count: 3, schedule: state::MANUAL },
+            clock: Arc::new(SystemClock),
+            security: Security::default(),
+            join: Vec::new(),
+        };
+        let (_stop, stopped) = tokio::sync::watch::channel(false);
+        let (engine, log) = (storage::MemEngine::new(), Logger::root(slog::Discard, slog::o!()));
+        group::join(&engine, Identity { cluster_id: 7, member_id: 2 }).unwrap();
+        let (node, _threads) =
+            server::open(engine, &options, Default::default(), &Default::default(), stopped, &log).await.unwrap();
+        let members = [pdpb::Member { member_id: 1, ..Default::default() }, node.own.clone()];
+        node.replica.know(&members);
+        let response = PdService(node).get_members(Request::new(pdpb::GetMembersRequest::default())).await.unwrap();
+        assert_eq!(response.into_inner().members, members);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn joining_waits_for_a_silent_group_but_not_for_an_invalid_address() {

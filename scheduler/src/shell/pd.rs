@@ -44,7 +44,10 @@ impl<E: Engine> Pd for PdService<E> {
     async fn get_members(&self, request: Request<GetMembersRequest>) -> Answer<GetMembersResponse> {
         self.0.note_ping(request.get_ref().header.as_ref());
         self.0.await_leader().await;
+        // A scheduler that has just joined would list only itself.
+        let provisional = self.0.replica.provisional_members();
         let (members, leader) = self.0.members();
+        let members = provisional.unwrap_or(members);
         let header = self.0.header(None);
         Ok(Response::new(GetMembersResponse {
             header,

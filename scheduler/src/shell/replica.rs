@@ -40,6 +40,8 @@ pub(crate) struct Replica<E: Engine> {
     has_write: Condvar,
     is_stopping: AtomicBool,
     view: watch::Sender<View>,
+    /// The members that the group last named in a response.
+    introduced: Mutex<Vec<pdpb::Member>>,
     /// When each of the others was last heard.
     heard: Mutex<BTreeMap<u64, Instant>>,
     /// A copy of [`Member::corruption`], for probes that must not wait for the mutex.
@@ -69,6 +71,7 @@ impl<E: Engine> Replica<E> {
             has_write: Condvar::new(),
             is_stopping: AtomicBool::new(false),
             view,
+            introduced: Mutex::default(),
             heard: Mutex::default(),
             corruption: OnceLock::new(),
             fatal: watch::Sender::new(None),
@@ -93,6 +96,16 @@ impl<E: Engine> Replica<E> {
     /// Says where members are, to one that has no state yet.
     pub(crate) fn know(&self, members: &[pdpb::Member]) {
         self.transport.know(members.iter());
+        *self.introduced.lock().unwrap_or_else(PoisonError::into_inner) = members.to_vec();
+    }
+
+    /// The members that were passed to [`Self::know`], until the first snapshot arrives.
+    pub(crate) fn provisional_members(&self) -> Option<Vec<pdpb::Member>> {
+        if !self.view.borrow().members.is_empty() {
+            return None;
+        }
+        let introduced = self.introduced.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        (!introduced.is_empty()).then_some(introduced)
     }
 
     /// Tells the member something, with the time, and does what follows.
