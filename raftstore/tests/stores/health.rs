@@ -106,8 +106,8 @@ fn a_hibernating_leader_counts_no_follower_that_has_stopped() {
 fn a_follower_reports_entries_that_it_has_not_applied_for_seconds() {
     let (mut cluster, leader, _) = cluster();
     let (follower, id) = (leader % 3 + 1, cluster.regions[0].id);
-    let parts = cluster.store(follower).parts.as_mut().unwrap();
-    let (router, workers) = (parts.router.clone(), std::mem::take(&mut parts.apply_workers));
+    let router = cluster.store(follower).parts.as_ref().unwrap().router.clone();
+    cluster.lazy.insert(follower);
     let mut reporter = HealthReporter::new(follower);
     let mut is_named = |cluster: &mut Cluster| {
         cluster.tick(20);
@@ -116,6 +116,6 @@ fn a_follower_reports_entries_that_it_has_not_applied_for_seconds() {
     };
     cluster.must_put("a", "1");
     assert_eq!([(); 4].map(|()| is_named(&mut cluster)), [false, false, false, true]);
-    cluster.store(follower).parts.as_mut().unwrap().apply_workers = workers;
+    cluster.lazy.clear();
     assert!(!is_named(&mut cluster));
 }

@@ -2,6 +2,8 @@
 //!
 //! The scheduler leader decides. Invariant: without its response the answer is an error, and never yes.
 
+use std::collections::BTreeSet;
+
 use super::schedulers::find;
 use super::{Cell, Ctl, Error, Output, Result};
 
@@ -11,7 +13,7 @@ impl Ctl {
     /// # Errors
     /// A store is unknown, or no scheduler leader of this release responds.
     pub async fn can_stop_stores(&self, ids: &[u64]) -> Result<(Output, bool)> {
-        let names = Vec::from_iter(ids.iter().map(u64::to_string));
+        let names = Vec::from_iter(BTreeSet::from_iter(ids).into_iter().map(u64::to_string));
         answer("store", &names, self.scheduler.store_stop_obstacle(ids).await)
     }
 

@@ -17,7 +17,7 @@ use crate::state::error::{counted, stores_text};
 use crate::state::operators::{is_joint, lags};
 use crate::state::placement::veto::Fitness;
 use crate::state::placement::view::Health;
-use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
+use crate::state::{Cluster, Error, RegionInfo, Result, StoreInfo};
 
 /// The cluster's redundancy at one moment.
 pub(super) struct Redundancy<'a, E: Engine> {
@@ -125,7 +125,9 @@ impl<E: Engine> Cluster<E> {
     /// # Errors
     /// One of the stores is unknown.
     pub fn stop_obstacle(&self, stores: &[u64], since: ReportMark) -> Result<Option<String>> {
-        stores.iter().try_for_each(|id| self.stores.get(*id).map(drop))?;
+        if let Some(id) = stores.iter().find(|id| self.stores.get(**id).is_err()) {
+            return Err(Error::invalid(format!("there is no store {id}: `tinykv-ctl store list` lists the stores")));
+        }
         if let Some(region) = self.region_beside_gap() {
             return Ok(Some(format!("the region next to region {region} has not reported, so its stores are unknown")));
         }
@@ -139,7 +141,7 @@ impl<E: Engine> Cluster<E> {
         Ok(regions.first().map(|first| {
             let ids = regions_text(&Vec::from_iter(regions.iter().map(|region| region.id())));
             let stopped = if stores.is_empty() { "one more store".to_owned() } else { stores_text(stores) };
-            format!("without {stopped}, {ids} may have no quorum. {}", redundancy.describe(first))
+            format!("{ids} may have no quorum without {stopped}. {}", redundancy.describe(first))
         }))
     }
 

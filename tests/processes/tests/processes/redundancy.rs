@@ -20,7 +20,7 @@ fn refusal(cluster: &Cluster, arguments: &[&str]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=ci"]
 async fn a_replacement_is_ready_only_when_the_regions_are_whole() {
-    let mut cluster = Cluster::prepare(Options::default().stores(4));
+    let mut cluster = Cluster::prepare(Options::default().stores(4).scheduler_args(Vec::new()));
     cluster.start_scheduler().await;
     (0..3).for_each(|store| cluster.start_store(store));
     cluster.wait_serving(TIMEOUT).await;
