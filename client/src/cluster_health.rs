@@ -1,5 +1,6 @@
 //! `healthpb.Health`: the stores' health reports, and the cluster's problems.
 
+use proto::extpb::{LoadReport, ReportLoadRequest};
 use proto::healthpb::health_client::HealthClient;
 use proto::healthpb::{
     CanStopRequest, CheckReadyRequest, GetHealthRequest, GetHealthResponse, Problem, RedundancyResponse, ReplicaReport,
@@ -37,6 +38,17 @@ fn obstacle(response: RedundancyResponse) -> Option<String> {
 }
 
 impl SchedulerClient {
+    /// Sends a store's load report.
+    ///
+    /// # Errors
+    /// Those of [`report_health`](Self::report_health).
+    pub async fn report_load(&self, report: LoadReport) -> Result<()> {
+        let mut request = ReportLoadRequest::default();
+        (request.header, request.report) = (self.connection.header(), Some(report));
+        let send = |_, request| async move { HealthClient::new(self.connection.channel()).report_load(request).await };
+        self.connection.call("ReportLoad", request, send).await.map(drop)
+    }
+
     /// Sends a store's health report.
     ///
     /// # Errors

@@ -31,6 +31,7 @@ pub mod data_dir;
 pub mod disk_space;
 pub mod error;
 pub mod identity;
+mod key_sampler;
 pub mod logging;
 mod maintenance;
 pub mod metrics;

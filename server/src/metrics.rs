@@ -3,6 +3,8 @@
 //! Handles are made once at start and held by those who count, so the hot path is an atomic addition: no lookup by label
 //! and no lock. Names begin with `tinykv_`; the `process_` family (memory, CPU, open files) comes from the library.
 
+mod served;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -14,7 +16,10 @@ use prometheus::{
 use slog::Logger;
 use storage::ext::stages::Stage;
 
+pub(crate) use self::served::LoadTotals;
+use self::served::Served;
 use crate::config::SlowLogConfig;
+use crate::key_sampler::KeySampler;
 use crate::slow_log::{Finished, SlowLog};
 use crate::stopwatch::Stopwatch;
 
@@ -162,6 +167,9 @@ pub struct Metrics {
     stages: Vec<Histogram>,
     slow_log: Option<SlowLog>,
     slow_requests: IntCounter,
+    served: Served,
+    pub(crate) keys: KeySampler,
+    member: prometheus::IntGaugeVec,
     /// Streams of `BatchCommands` that are open.
     pub batch_streams: IntGauge,
     /// Commands that came in through `BatchCommands`.
@@ -258,13 +266,17 @@ impl Metrics {
         let stages = HistogramOpts::new("tinykv_stage_duration_seconds", "Time that a request spends in a stage");
         let stages = stages.buckets([&LATENCY_BUCKETS[..], &[5.0, 10.0, 30.0]].concat());
         let stages = registered(&registry, HistogramVec::new(stages, &["stage"]));
-        let stage_names = Stage::ALL.iter().map(|stage| stage.name()).chain(["other"]);
+        let member =
+            Opts::new("tinykv_member_info", "Always 1; the label is the store's id or the scheduler's address");
         let counter = |name: &str, help: &str| registered(&registry, IntCounter::new(name, help));
         let gauge = |name: &str, help: &str| registered(&registry, IntGauge::new(name, help));
         let metrics = Self {
             commands,
             slow: std::array::from_fn(|_| AtomicU64::new(0)),
-            stages: stage_names.map(|name| stages.with_label_values(&[name])).collect(),
+            stages: stage_names().map(|name| stages.with_label_values(&[name])).collect(),
+            served: Served::new(&registry),
+            keys: KeySampler::new(),
+            member: registered(&registry, prometheus::IntGaugeVec::new(member, &["member"])),
             slow_log: None,
             slow_requests: counter("tinykv_slow_requests_total", "Requests that took at least slow-log.threshold"),
             batch_streams: gauge("tinykv_batch_streams", "Open BatchCommands streams"),
@@ -396,6 +408,9 @@ impl Metrics {
         let (ended, Stopwatch { arrived, started, times }) = (Instant::now(), stopwatch);
         self.observe_seconds(command, (ended - *started).as_secs_f64(), failed);
         let total = ended - *arrived;
+        if !failed {
+            self.served.observe(command, total);
+        }
         let mut other = total;
         for (stage, time) in times.passed() {
             self.stages[stage as usize].observe(time.as_secs_f64());
@@ -432,6 +447,11 @@ impl Metrics {
         (writes.map(|command| self.count(command)).iter().sum(), slow.iter().sum())
     }
 
+    /// Names this process in the legends of dashboards.
+    pub(crate) fn set_member(&self, name: &str) {
+        self.member.with_label_values(&[name]).set(1);
+    }
+
     /// Copies an engine's total stall time.
     pub(crate) fn copy_write_stalls(&self, engine: &str, total: std::time::Duration) {
         let counters = self.write_stalls.lock().unwrap_or_else(PoisonError::into_inner);
@@ -459,6 +479,12 @@ impl Metrics {
         let mut families = self.registry.gather();
         let mut renamed = Vec::new();
         for family in &mut families {
+            // The library counts whole seconds, which turns a light load into a sawtooth.
+            if family.name() == "process_cpu_seconds_total" {
+                let mut exact = prometheus::proto::Counter::default();
+                exact.set_value(program::cpu_time().as_secs_f64());
+                family.mut_metric()[0].set_counter(exact);
+            }
             if let Some(&(_, standard)) = ALIASES.iter().find(|(earlier, _)| *earlier == family.name()) {
                 let mut copy = family.clone();
                 copy.set_name(standard.to_owned());
@@ -477,6 +503,10 @@ impl Default for Metrics {
     fn default() -> Self {
         Self::new()
     }
+}
+
+fn stage_names() -> impl Iterator<Item = &'static str> {
+    Stage::ALL.iter().map(|stage| stage.name()).chain(["other"])
 }
 
 fn registered<C>(registry: &Registry, collector: prometheus::Result<C>) -> C

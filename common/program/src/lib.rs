@@ -17,7 +17,7 @@ use std::{env, process, sync::OnceLock};
 use clap::error::{ContextKind, ErrorKind};
 
 pub use characters::is_invisible;
-pub use clock::lease_clock;
+pub use clock::{cpu_time, lease_clock};
 pub use duration::{parse_duration, parse_seconds};
 pub use size::{Kilo, parse_size};
 pub use target::{ENVIRONMENT_HELP, Target};

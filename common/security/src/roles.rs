@@ -171,7 +171,7 @@ const TABLE: &[(&str, Role, &[&str])] = &[
     ("featurepb.Features", Role::Store, &["ReportStore", "ReportSplitLimits"]),
     ("featurepb.Features", Role::Client, &["GetFeatures"]),
     ("featurepb.Features", Role::Operator, &["SetExactSplits"]),
-    ("healthpb.Health", Role::Store, &["ReportHealth", "ReportReplicas", "CheckReady"]),
+    ("healthpb.Health", Role::Store, &["ReportHealth", "ReportLoad", "ReportReplicas", "CheckReady"]),
     ("healthpb.Health", Role::Client, &["GetHealth", "CanStop"]),
     ("healthpb.Clocks", Role::Client, &["GetTime"]),
     ("healthpb.Clocks", Role::Store, &["ReportStoreClock"]),

@@ -197,6 +197,51 @@ pub struct SessionRow {
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<Session>,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportLoadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<LoadReport>,
+}
+/// The requests that a store has finished since its last report. Only the dashboard uses it.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LoadReport {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub interval_ms: u32,
+    /// The served requests by latency. Bucket i ends at 2^(i - 14) seconds, and the last one is unbounded.
+    #[prost(uint32, repeated, tag = "3")]
+    pub reads: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    pub writes: ::prost::alloc::vec::Vec<u32>,
+    /// Failed and rejected requests.
+    #[prost(uint32, tag = "5")]
+    pub failures: u32,
+    /// The total microseconds in each stage, by its name.
+    #[prost(message, repeated, tag = "6")]
+    pub stages: ::prost::alloc::vec::Vec<super::pdpb::RecordPair>,
+    /// A uniform sample of the served requests.
+    #[prost(message, repeated, tag = "7")]
+    pub samples: ::prost::alloc::vec::Vec<KeySample>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeySample {
+    /// One key of the request, in the form that is compared with region bounds.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Only the start of a long key is sent.
+    #[prost(bool, tag = "2")]
+    pub is_truncated: bool,
+    #[prost(bool, tag = "3")]
+    pub is_write: bool,
+    #[prost(uint64, tag = "4")]
+    pub region_id: u64,
+}
 /// The content of `RaftMessage.extra_ctx`: information about the sending store.
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -220,6 +220,7 @@ impl Severity {
 }
 #[cfg(feature = "grpc-client")]
 crate::codec::travels!(
+    super::extpb::ReportLoadRequest,
     ReportHealthRequest,
     GetHealthRequest,
     ReportReplicasRequest,
@@ -293,6 +294,13 @@ pub mod health_client {
         }
     }
     impl<T: crate::client::Carrier> HealthClient<T> {
+        /// Calls `ReportLoad`.
+        pub async fn report_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::extpb::ReportLoadRequest>,
+        ) -> Result<tonic::Response<super::ReportHealthResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/healthpb.Health/ReportLoad", request.into_request()).await
+        }
         /// Calls `ReportHealth`.
         pub async fn report_health(
             &mut self,
@@ -346,6 +354,14 @@ pub mod health_server {
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Health: Send + Sync + 'static {
+        /// Answers `ReportLoad`.
+        async fn report_load(
+            &self,
+            request: tonic::Request<super::super::extpb::ReportLoadRequest>,
+        ) -> Result<tonic::Response<super::ReportHealthResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/healthpb.Health/ReportLoad"))
+        }
         /// Answers `ReportHealth`.
         async fn report_health(
             &self,
@@ -448,6 +464,9 @@ pub mod health_server {
             let service = self.service.clone();
             let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
+                "/healthpb.Health/ReportLoad" => {
+                    call.unary(|request| async move { service.report_load(request).await })
+                }
                 "/healthpb.Health/ReportHealth" => {
                     call.unary(|request| async move { service.report_health(request).await })
                 }

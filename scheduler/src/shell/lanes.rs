@@ -74,7 +74,11 @@ impl Lane {
 
     /// The lane of an HTTP page.
     pub(super) fn of_page(path: &str) -> Self {
-        if matches!(path, "/status" | "/metrics" | "/health/cluster") { Self::Health } else { Self::Operators }
+        if matches!(path, "/status" | "/load" | "/metrics" | "/health/cluster") {
+            Self::Health
+        } else {
+            Self::Operators
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use super::access::{Loaded, QUEUE_TIMEOUT, SharedCluster};
 use super::clock::Clock;
 use super::ext::clocks::ClusterTime;
 use super::ext::etcd::EtcdState;
-use super::http::{Counters, History};
+use super::http::{Counters, History, LoadHistory};
 use super::lanes::Lanes;
 use super::replica::Replica;
 use super::reply::Reply;
@@ -76,6 +76,7 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) counters: Counters,
     pub(crate) history: History,
+    pub(crate) load: parking_lot::Mutex<LoadHistory>,
     pub(super) lanes: Arc<Lanes>,
     pub(super) cluster: SharedCluster<E>,
     pub(super) oracle: Loaded<TimestampOracle<E>>,
@@ -110,6 +111,7 @@ impl<E: Engine> Node<E> {
             heartbeat_streams: HeartbeatStreams::default(),
             counters: Counters::new(),
             history: History::default(),
+            load: Default::default(),
             lanes: Arc::default(),
             oracle: Loaded::default(),
             reported_session: AtomicU64::new(0),

@@ -236,7 +236,7 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
     let probed = node.clone();
     Started {
         calls: Routes::from(services.into_axum_router().fallback(unknown_service)).prepare(),
-        pages: pages(node.clone(), options.security.clone()),
+        pages: pages(node.clone(), options.security.clone(), links),
         guard: Arc::new(SchedulerGuard(node.clone())),
         lanes: node.lanes.clone(),
         obstacle: Box::new(move || obstacle(&probed)),

@@ -10,8 +10,10 @@ use storage::MemEngine;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::Code;
+use tonic::codegen::{Service, http};
 
 use crate::common::{HandClock, TestScheduler, first_regions, logger, store};
+use crate::disk_failures::wait_until;
 
 /// The certificate `name` of the folder.
 fn security(folder: &Path, name: &str) -> Security {
@@ -58,6 +60,7 @@ async fn certificates_decide_who_may_ask_for_what() {
         assert_forbidden(stranger.alloc_id().await, "tinykv-store");
         assert_forbidden(stranger.put_store(store(1)).await, "tinykv-store");
         assert_forbidden(stranger.bootstrap(store(1), first_regions()).await, "tinykv-store");
+        assert_forbidden(stranger.report_load(Default::default()).await, "tinykv-store");
         assert_forbidden(stranger.store_heartbeat(Default::default()).await, "tinykv-store");
     }
     assert!(!client.is_bootstrapped().await.unwrap(), "nothing of it was done");
@@ -131,4 +134,26 @@ async fn new_certificates_are_used_without_a_restart() {
     let new = connect(&scheduler, security(next.path(), "store")).await.unwrap();
     new.alloc_id().await.unwrap();
     old.alloc_id().await.expect("connections that are open stay");
+}
+
+/// The leader sees the follower's certificate, and these pages show the keys of all keyspaces.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_forwards_the_dashboard_for_a_client_but_not_for_a_limited_one() {
+    let folder = tempfile::tempdir().unwrap();
+    make::make(folder.path(), &[], 1).unwrap();
+    make::make_for_keyspaces(folder.path(), &["shop"], 1).unwrap();
+    let leader = start(folder.path()).await;
+    let (own, join) = (security(folder.path(), "scheduler"), vec![leader.address.clone()]);
+    let follower = TestScheduler::start_with(MemEngine::new(), leader.clock.clone(), "127.0.0.1:0", own, join).await;
+    let status = async |certificate: &str, path: &str| {
+        let endpoint = security(folder.path(), certificate).endpoint(&follower.address).unwrap();
+        let mut channel = proto::client::connect(endpoint).await.unwrap();
+        std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+        channel.call(http::Request::get(path).body(tonic::body::Body::empty()).unwrap()).await.unwrap().status()
+    };
+    wait_until(async || status("client", "/load?forward").await == 200).await;
+    assert_eq!(status("client", "/load").await, 307);
+    for path in ["/load?forward", "/status?forward", "/why/region/1?forward"] {
+        assert_eq!(status("keyspace-shop", path).await, 403, "{path}");
+    }
 }

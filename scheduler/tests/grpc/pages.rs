@@ -2,10 +2,11 @@
 
 mod browser;
 mod dashboard;
+mod load;
 
 use std::time::Duration;
 
-use proto::healthpb::StoreHealth;
+use proto::healthpb::{ReplicaReport, StoreHealth};
 use proto::metapb::Region;
 use proto::pdpb::{QueryStats, RegionHeartbeatRequest, StoreHeartbeatRequest, StoreStats, TimeInterval};
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::common::*;
+use crate::disk_failures::wait_until;
 
 /// The answer to a request, with its head. `more` are lines of the request's head and its body.
 pub async fn ask(scheduler: &TestScheduler, request: &str, more: &str) -> (String, String) {
@@ -49,23 +51,27 @@ async fn with_reports() -> TestScheduler {
     let mut answers = client.region_heartbeat(tokio_stream::iter([report])).await.unwrap().into_inner();
     assert_eq!(answers.message().await.unwrap().unwrap().region_id, 1);
     let reporter = scheduler.scheduler_client().await;
-    report_health(&reporter).await.unwrap();
-    tokio::spawn(keep_reporting_health(reporter));
+    report_health(&reporter, &[1, 2]).await.unwrap();
+    tokio::spawn(keep_reporting_health(reporter, vec![1, 2]));
     scheduler
 }
 
-async fn report_health(client: &client::SchedulerClient) -> Result<(), client::Error> {
-    for (store_id, serving_regions) in [(1, vec![]), (2, vec![1, 2]), (3, vec![])] {
+/// Reports that store 2 serves the regions, and that all their replicas are current.
+async fn report_health(client: &client::SchedulerClient, regions: &[u64]) -> Result<(), client::Error> {
+    let mut replicas = ReplicaReport::default();
+    replicas.store_id = 2;
+    for (store_id, serving_regions) in [(1, vec![]), (2, regions.to_vec()), (3, vec![])] {
         client.report_health(StoreHealth { store_id, serving_regions, ..Default::default() }).await?;
+        replicas.current.entry(store_id).or_default().ids = regions.to_vec();
     }
-    Ok(())
+    client.report_replicas(replicas).await
 }
 
 /// Keeps the cluster healthy however long a test takes. A report may time out, and a test may stop the scheduler.
-async fn keep_reporting_health(client: client::SchedulerClient) {
+async fn keep_reporting_health(client: client::SchedulerClient, regions: Vec<u64>) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        if let Err(error) = report_health(&client).await {
+        if let Err(error) = report_health(&client, &regions).await {
             eprintln!("a health report failed: {error}");
         }
     }
@@ -81,7 +87,7 @@ async fn the_status_tells_all_that_the_page_shows() {
     assert_eq!(status["schedulers"], json!([own]));
     let cluster = &status["cluster"];
     let first = json!({ "id": 1, "start_key": "", "end_key": "6d", "conf_ver": 1, "version": 1, "mib": 64, "keys": 7,
-        "leader": 2, "stores": [1, 2, 3], "unready": [] });
+        "bytes": 64 << 20, "leader": 2, "stores": [1, 2, 3], "unready": [] });
     assert_eq!((&cluster["regions"][0], &cluster["region_count"]), (&first, &json!(2)));
     assert_eq!(cluster["regions"][1]["leader"], 0, "nobody has reported to lead it");
     let store = &cluster["stores"][1];
@@ -185,7 +191,21 @@ async fn metrics_count_the_regions_that_stopped_stores_affect() {
         let (_, text) = ask(&scheduler, "GET /metrics", "").await;
         assert!(text.contains("\ntinykv_scheduler_regions_under_replicated 2\n"), "{text}");
         assert!(text.contains(&format!("\ntinykv_scheduler_regions_leaderless {leaderless}\n")), "{text}");
+        let serving = 2 - leaderless;
+        assert!(text.contains(&format!("\ntinykv_scheduler_store_leaders{{store=\"2\"}} {serving}\n")), "{text}");
+        wait_until(async || get(&scheduler, "/status").await["cluster"]["regions_at_risk"] == serving).await;
+        let (_, text) = ask(&scheduler, "GET /metrics", "").await;
+        assert!(text.contains(&format!("\ntinykv_scheduler_regions_at_risk {serving}\n")), "{text}");
     }
+}
+
+#[tokio::test]
+async fn a_small_region_is_not_rounded_up_to_a_mebibyte() {
+    let scheduler = TestScheduler::bootstrapped().await;
+    scheduler.report(RegionHeartbeatRequest { approximate_size: 3000, ..heartbeat(region(1, ("", "m"), 1), 2) }).await;
+    let (_, text) = ask(&scheduler, "GET /metrics", "").await;
+    assert!(text.contains("\ntinykv_scheduler_store_bytes{store=\"1\"} 3000\n"), "{text}");
+    assert_eq!(get(&scheduler, "/status").await["cluster"]["regions"][0]["bytes"], 3000);
 }
 
 #[tokio::test]

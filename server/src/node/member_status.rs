@@ -54,6 +54,7 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
     }
 
     fn refresh(&self, metrics: &Metrics) {
+        metrics.set_member(&format!("store {}", self.store_id));
         let statuses = self.router.statuses();
         let leads = |status: &&PeerStatus| status.leader.as_ref().is_some_and(|l| l.id == status.peer.id);
         metrics.regions.set(i64::try_from(statuses.len()).unwrap_or(i64::MAX));

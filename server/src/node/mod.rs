@@ -25,6 +25,7 @@ mod inbox;
 mod kept_engines;
 mod known_schedulers;
 mod load;
+mod load_reports;
 mod member_status;
 #[cfg(feature = "rocksdb")]
 mod open;

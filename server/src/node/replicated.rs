@@ -181,6 +181,8 @@ pub async fn start<E: Engine>(
         log: log.clone(),
     };
     tokio::spawn(reporter.run(servers_stop.clone()));
+    let load = super::load_reports::LoadReporter::new(ident.store_id, metrics.clone());
+    tokio::spawn(load.run(scheduler.clone(), servers_stop.clone(), log.clone()));
     tokio::spawn(super::health::run(
         ident.store_id,
         router.clone(),

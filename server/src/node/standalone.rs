@@ -84,5 +84,7 @@ impl StatusSource for StandaloneStatus {
         }
     }
 
-    fn refresh(&self, _metrics: &Metrics) {}
+    fn refresh(&self, metrics: &Metrics) {
+        metrics.set_member("standalone store");
+    }
 }

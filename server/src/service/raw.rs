@@ -33,6 +33,7 @@ use super::txn::TxnCommands;
 use super::undetermined::is_undetermined;
 use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, pages, panics};
+use crate::key_sampler::{Candidate, any_of};
 use crate::metrics::{Command, Metrics};
 use crate::stopwatch::Stopwatch;
 
@@ -105,13 +106,14 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawGet`.
     pub async fn get(&self, request: RawGetRequest, room: &AnswerRoom) -> RawGetResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let command = |ctx| async move {
             self.check_stored_ttl(&ctx, &request.cf, &request.key).await?;
             let value = self.store.get(&ctx, &request.cf, &request.key).await?;
             room.take(value.as_ref().map_or(0, Bytes::len))?;
             Ok(value)
         };
-        match self.run(Command::RawGet, request.context, command).await {
+        match self.run(Command::RawGet, request.context, sample, command).await {
             Ok(Some(value)) => RawGetResponse { value, ..Default::default() },
             Ok(None) => RawGetResponse { not_found: true, ..Default::default() },
             Err(failure) => {
@@ -123,15 +125,16 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawBatchGet`: missing keys are left out.
     pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
+        let sample = self.metrics.keys.consider(|| any_of(&request.keys).cloned());
         let RawBatchGetRequest { context, keys, cf } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let result = if keys.len() <= INLINE_GETS && self.clock.is_known() {
             let store = self.store.with_quota(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
-            self.run(Command::RawBatchGet, context, command).await
+            self.run(Command::RawBatchGet, context, sample, command).await
         } else {
             let command = move |store: View<S>, ctx| store.batch_get(&ctx, &cf, &keys).now_or_never();
-            self.run_on_snapshot(Command::RawBatchGet, context, room.client(), Some(room), command).await
+            self.run_on_snapshot(Command::RawBatchGet, context, sample, room.client(), Some(room), command).await
         };
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, pairs) = answer_pairs(result);
@@ -140,17 +143,19 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawPut`.
     pub async fn put(&self, request: RawPutRequest) -> RawPutResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let RawPutRequest { context, key, value, cf, mut ttl, .. } = request;
         let command = |ctx| async move {
             admit_ttls(&*self.clock, std::slice::from_mut(&mut ttl)).await?;
             self.store.put(&ctx, &cf, key, value, ttl).await
         };
-        let (region_error, error) = answer_nothing(self.run(Command::RawPut, context, command).await);
+        let (region_error, error) = answer_nothing(self.run(Command::RawPut, context, sample, command).await);
         RawPutResponse { region_error, error }
     }
 
     /// `RawBatchPut`; takes `ttls` and the older `ttl` for all pairs.
     pub async fn batch_put(&self, request: RawBatchPutRequest) -> RawBatchPutResponse {
+        let sample = self.metrics.keys.consider(|| Some(any_of(&request.pairs)?.key.clone()));
         let RawBatchPutRequest { context, pairs, cf, mut ttls, .. } = request;
         #[allow(deprecated)]
         let ttl = request.ttl;
@@ -162,21 +167,25 @@ impl<S: AnyStorage> RawCommands<S> {
             admit_ttls(&*self.clock, &mut ttls).await?;
             self.store.batch_put(&ctx, &cf, pairs, &ttls).await
         };
-        let (region_error, error) = answer_nothing(self.run(Command::RawBatchPut, context, command).await);
+        let (region_error, error) = answer_nothing(self.run(Command::RawBatchPut, context, sample, command).await);
         RawBatchPutResponse { region_error, error }
     }
 
     /// `RawDelete`.
     pub async fn delete(&self, request: RawDeleteRequest) -> RawDeleteResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let command = |ctx| async move { self.store.delete(&ctx, &request.cf, request.key).await };
-        let (region_error, error) = answer_nothing(self.run(Command::RawDelete, request.context, command).await);
+        let (region_error, error) =
+            answer_nothing(self.run(Command::RawDelete, request.context, sample, command).await);
         RawDeleteResponse { region_error, error }
     }
 
     /// `RawBatchDelete`.
     pub async fn batch_delete(&self, request: RawBatchDeleteRequest) -> RawBatchDeleteResponse {
+        let sample = self.metrics.keys.consider(|| any_of(&request.keys).cloned());
         let command = |ctx| async move { self.store.batch_delete(&ctx, &request.cf, request.keys).await };
-        let (region_error, error) = answer_nothing(self.run(Command::RawBatchDelete, request.context, command).await);
+        let (region_error, error) =
+            answer_nothing(self.run(Command::RawBatchDelete, request.context, sample, command).await);
         RawBatchDeleteResponse { region_error, error }
     }
 
@@ -184,12 +193,13 @@ impl<S: AnyStorage> RawCommands<S> {
     pub async fn delete_range(&self, request: RawDeleteRangeRequest) -> RawDeleteRangeResponse {
         let RawDeleteRangeRequest { context, start_key, end_key, cf } = request;
         let command = |ctx| async move { self.store.delete_range(&ctx, &cf, start_key, end_key).await };
-        let (region_error, error) = answer_nothing(self.run(Command::RawDeleteRange, context, command).await);
+        let (region_error, error) = answer_nothing(self.run(Command::RawDeleteRange, context, None, command).await);
         RawDeleteRangeResponse { region_error, error }
     }
 
     /// `RawScan`, forward or reverse; the range is cut to the region, in which a reverse scan must start.
     pub async fn scan(&self, request: RawScanRequest, room: &Arc<AnswerRoom>) -> RawScanResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.start_key.clone()));
         let RawScanRequest { context, start_key, limit, key_only, cf, reverse, end_key } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let scan = Scan { start_key, end_key, limit: limit as usize, key_only, reverse };
@@ -197,7 +207,7 @@ impl<S: AnyStorage> RawCommands<S> {
             Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
             Err(error) => Some(Err(error)),
         };
-        let result = self.run_on_snapshot(Command::RawScan, context, room.client(), Some(room), command).await;
+        let result = self.run_on_snapshot(Command::RawScan, context, sample, room.client(), Some(room), command).await;
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawScanResponse { region_error, kvs }
@@ -210,20 +220,24 @@ impl<S: AnyStorage> RawCommands<S> {
         max_bytes: usize,
         room: &Arc<AnswerRoom>,
     ) -> PageResponse<RawScanResponse> {
+        let sample = self.metrics.keys.consider(|| Some(request.start_key.clone()));
         let max_bytes = if self.max_response_bytes == 0 { max_bytes } else { max_bytes.min(self.max_response_bytes) };
         let (context, clock, quota) = (request.context.clone(), self.clock.clone(), room.clone());
         let command = move |store: View<S>, ctx| {
             let region = store.storage().reader(&ctx, ReadFrom::Leader).now_or_never()?;
             Some(region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*quota)))
         };
-        self.run_on_snapshot(Command::RawScan, context, room.client(), Some(room), command).await.unwrap_or_else(
-            |failure| RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into(),
-        )
+        self.run_on_snapshot(Command::RawScan, context, sample, room.client(), Some(room), command)
+            .await
+            .unwrap_or_else(|failure| {
+                RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into()
+            })
     }
 
     /// `RawBatchScan`: the pairs of all ranges, one range after the other. As in TiKV, a range without an end stops
     /// where the next one starts.
     pub async fn batch_scan(&self, request: RawBatchScanRequest, room: &Arc<AnswerRoom>) -> RawBatchScanResponse {
+        let sample = self.metrics.keys.consider(|| Some(any_of(&request.ranges)?.start_key.clone()));
         let RawBatchScanRequest { context, ranges, each_limit, key_only, cf, reverse } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let next_starts = ranges.iter().skip(1).map(|range| range.start_key.clone()).chain([Bytes::new()]);
@@ -237,7 +251,8 @@ impl<S: AnyStorage> RawCommands<S> {
             })
             .collect();
         let command = move |store: View<S>, ctx| store.batch_scan(&ctx, &cf, &scans).now_or_never();
-        let result = self.run_on_snapshot(Command::RawBatchScan, context, room.client(), Some(room), command).await;
+        let result =
+            self.run_on_snapshot(Command::RawBatchScan, context, sample, room.client(), Some(room), command).await;
         room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawBatchScanResponse { region_error, kvs }
@@ -245,8 +260,9 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawGetKeyTTL`: seconds left, 0 for a key that never expires.
     pub async fn get_key_ttl(&self, request: RawGetKeyTtlRequest) -> RawGetKeyTtlResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let command = |ctx| async move { self.stored_ttl(&ctx, &request.cf, &request.key).await };
-        match self.run(Command::RawGetKeyTtl, request.context, command).await {
+        match self.run(Command::RawGetKeyTtl, request.context, sample, command).await {
             Ok(Some(ttl)) => RawGetKeyTtlResponse { ttl, ..Default::default() },
             Ok(None) => RawGetKeyTtlResponse { not_found: true, ..Default::default() },
             Err(failure) => {
@@ -258,6 +274,7 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawCompareAndSwap`.
     pub async fn compare_and_swap(&self, request: RawCasRequest, room: &AnswerRoom) -> RawCasResponse {
+        let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let RawCasRequest { context, key, value, previous_not_exist, previous_value, cf, mut ttl, delete } = request;
         if delete {
             let error = "a compare-and-swap that deletes is not supported by this server".to_owned();
@@ -272,7 +289,7 @@ impl<S: AnyStorage> RawCommands<S> {
             // What was done has to be told. The value that it replaced is the one that the request brought.
             if outcome.succeeded { Ok(outcome) } else { taken.map(|()| outcome) }
         };
-        let result = self.run(Command::RawCompareAndSwap, context, command).await;
+        let result = self.run(Command::RawCompareAndSwap, context, sample, command).await;
         match result {
             Ok(CasOutcome { succeeded: succeed, previous }) => RawCasResponse {
                 succeed,
@@ -305,7 +322,7 @@ impl<S: AnyStorage> RawCommands<S> {
         }
         let ranges: Vec<(Bytes, Bytes)> = ranges.into_iter().map(|range| (range.start_key, range.end_key)).collect();
         let command = move |store: View<S>, ctx| store.checksum(&ctx, "", &ranges).now_or_never();
-        match self.run_on_snapshot(Command::RawChecksum, context, client, None, command).await {
+        match self.run_on_snapshot(Command::RawChecksum, context, None, client, None, command).await {
             Ok(Checksum { crc64_xor: checksum, total_kvs, total_bytes }) => {
                 RawChecksumResponse { checksum, total_kvs, total_bytes, ..Default::default() }
             }
@@ -333,35 +350,47 @@ impl<S: AnyStorage> RawCommands<S> {
         Ok(())
     }
 
-    /// Runs a command on the calling thread and counts it.
-    async fn run<T, F, R>(&self, name: Command, ctx: Option<Context>, command: F) -> Result<T, Failure>
+    /// Runs a command on the calling thread and counts it. An `async fn` would hold the large context twice.
+    fn run<T, F, R>(
+        &self,
+        name: Command,
+        ctx: Option<Context>,
+        sample: Option<Box<Candidate>>,
+        command: F,
+    ) -> impl Future<Output = Result<T, Failure>>
     where
         F: FnOnce(Context) -> R,
         R: Future<Output = storage::Result<T>>,
     {
-        let mut stopwatch = Stopwatch::start(self.arrived);
         let ctx = ctx.unwrap_or_default();
-        let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
-        let has_decoded_bounds = !name.is_write() && matches!(Access::of(&ctx), Access::Keyspace(_));
-        let result = match context::check(&ctx, self.cluster_id) {
-            Ok(()) => match stopwatch.time(pin!(panics::catch(name, command(ctx)))).await {
-                Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => Err(Failure::new(
-                    self.store.storage().replica().on_corruption(region_id, peer, error),
-                    name,
-                    region_id,
-                )),
-                Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
-                Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
-                // As text, because official clients would repeat the write, and the panic, after a region error.
-                Err(reason) if name.is_write() => {
-                    Err(Failure::Text(storage::Error::Undetermined { reason }.to_string()))
-                }
+        async move {
+            let mut stopwatch = Stopwatch::start(self.arrived);
+            let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
+            let is_in_keyspace = matches!(Access::of(&ctx), Access::Keyspace(_));
+            let has_decoded_bounds = !name.is_write() && is_in_keyspace;
+            let result = match context::check(&ctx, self.cluster_id) {
+                Ok(()) => match stopwatch.time(pin!(panics::catch(name, command(ctx)))).await {
+                    Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => Err(Failure::new(
+                        self.store.storage().replica().on_corruption(region_id, peer, error),
+                        name,
+                        region_id,
+                    )),
+                    Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
+                    Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
+                    // As text, because official clients would repeat the write, and the panic, after a region error.
+                    Err(reason) if name.is_write() => {
+                        Err(Failure::Text(storage::Error::Undetermined { reason }.to_string()))
+                    }
+                    Err(text) => Err(Failure::Text(text)),
+                },
                 Err(text) => Err(Failure::Text(text)),
-            },
-            Err(text) => Err(Failure::Text(text)),
-        };
-        self.metrics.finish(name, region_id, &stopwatch, result.is_err());
-        result
+            };
+            self.metrics.finish(name, region_id, &stopwatch, result.is_err());
+            if let Some(sample) = sample.filter(|_| result.is_ok()) {
+                self.metrics.keys.add(*sample, region_id, name.is_write(), is_in_keyspace);
+            }
+            result
+        }
     }
 
     /// Takes a snapshot, then runs a command on it in the pool for blocking work. `room` is for answers of many pairs.
@@ -369,6 +398,7 @@ impl<S: AnyStorage> RawCommands<S> {
         &self,
         name: Command,
         ctx: Option<Context>,
+        sample: Option<Box<Candidate>>,
         client: Client,
         room: Option<&Arc<AnswerRoom>>,
         command: F,
@@ -394,7 +424,7 @@ impl<S: AnyStorage> RawCommands<S> {
             tokio::time::timeout(LONGEST_WALK, walk(ctx)).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded())))
         };
         // Boxed for the same reason as commands of transactions.
-        self.run(name, ctx, |ctx| Box::pin(limited(ctx))).await
+        self.run(name, ctx, sample, |ctx| Box::pin(limited(ctx))).await
     }
 }
 

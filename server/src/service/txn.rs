@@ -3,11 +3,13 @@
 //! Commands on single keys run on the calling thread. Those that walk over many first take their snapshot without blocking anything and then
 //! work in the pool for blocking work. Those that write many keys do all of it there, and so do those whose key turns out to have very many records.
 
+use std::any::Any;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use coprocessor::Dag;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -36,6 +38,7 @@ use crate::clock::SystemClock;
 #[allow(deprecated)]
 pub use crate::compat::txn::LongRpc;
 
+use crate::key_sampler::any_of;
 use crate::metrics::{self, Metrics};
 use crate::stopwatch::Stopwatch;
 
@@ -90,6 +93,18 @@ rpcs!(
     MvccGetByStartTsRequest = MvccGetByStartTs true,
     Dag = Coprocessor true,
 );
+
+/// The key that stands for a request in the heatmap. A range read describes no keys, so its start is used.
+fn key_of<C: Rpc>(request: &C) -> Option<Bytes> {
+    let any: &dyn Any = request;
+    if let Some(scan) = any.downcast_ref::<ScanRequest>() {
+        Some(scan.start_key.clone())
+    } else if let Some(Dag(query)) = any.downcast_ref::<Dag>() {
+        Some(any_of(&query.ranges)?.start.clone())
+    } else {
+        any_of(&request.describe().keys).cloned()
+    }
+}
 
 /// A request that processes a whole region.
 pub trait RegionRpc: RegionCommand {
@@ -189,6 +204,7 @@ impl<S: AnyStorage> TxnCommands<S> {
         let mut stopwatch = Stopwatch::start(self.arrived);
         let ctx = AnyCommand::take_context(&mut request);
         let region_id = ctx.region_id;
+        let sample = self.metrics.keys.consider(|| self.metrics.is_traffic(C::NAME).then(|| key_of(&request))?);
         let running = pin!(async move {
             match context::check(&ctx, self.cluster_id) {
                 Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
@@ -200,6 +216,9 @@ impl<S: AnyStorage> TxnCommands<S> {
         });
         let answer = stopwatch.time(running).await;
         self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
+        if let Some(sample) = sample.filter(|_| !answer.is_misplaced()) {
+            self.metrics.keys.add(*sample, region_id, C::NAME.is_write(), true);
+        }
         answer
     }
 
@@ -320,7 +339,6 @@ impl<S: AnyStorage> TxnCommands<S> {
 mod tests {
     use std::sync::{Mutex, mpsc};
 
-    use bytes::Bytes;
     use futures_util::future::join_all;
     use prost::Message as _;
     use proto::coprocessor::{KeyRange, Request};

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::state::{RegionInfo, RegionTree};
+use storage::Engine;
+
+use crate::state::{Cluster, RegionInfo, RegionTree};
 
 /// The pause after a failed merge, in which neither region merges automatically.
 const BACKOFF_MS: u64 = 30_000;
@@ -111,5 +113,13 @@ impl Sizes {
         } else {
             Ok(size)
         }
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// A region's approximate size in bytes. Between a split and the next report, it is the old size, rounded down.
+    pub fn region_bytes(&self, region: &RegionInfo) -> u64 {
+        let reported = self.ext.merges.sizes.0.get(&region.id()).map_or(0, |entry| entry.size.bytes);
+        if reported > 0 { reported } else { u64::from(region.approximate_size.saturating_sub(1)) << 20 }
     }
 }

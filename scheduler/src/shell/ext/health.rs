@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::extpb::ReportLoadRequest;
 use proto::healthpb::health_server::Health;
 use proto::healthpb::{
     CanStopRequest, CheckReadyRequest, GetHealthRequest, GetHealthResponse, RedundancyResponse, ReportHealthRequest,
@@ -36,6 +37,17 @@ pub(crate) struct HealthService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 #[tonic::async_trait]
 impl<E: Engine> Health for HealthService<E> {
+    async fn report_load(&self, request: Request<ReportLoadRequest>) -> Answer<ReportHealthResponse> {
+        let ReportLoadRequest { header, report, .. } = request.into_inner();
+        self.0.check_cluster(header.as_ref())?;
+        let (report, now_ms) = (report.unwrap_or_default(), self.0.now_ms());
+        let registered = self.0.look_up(|cluster| cluster.stores().get_live(report.store_id).map(drop));
+        self.0.reply(registered.map(|()| {
+            self.0.load.lock().add_report(&report, now_ms);
+            ReportHealthResponse::default()
+        }))
+    }
+
     async fn report_health(&self, request: Request<ReportHealthRequest>) -> Answer<ReportHealthResponse> {
         let ReportHealthRequest { header, report } = request.into_inner();
         self.0.answer_lookup(header.as_ref(), |cluster| {

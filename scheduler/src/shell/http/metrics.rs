@@ -29,6 +29,8 @@ pub(crate) struct Counters {
     pub(crate) region_heartbeats: IntCounter,
     /// Timestamps that were handed out.
     pub(crate) timestamps: IntCounter,
+    /// New region bounds, each counted once.
+    pub(crate) splits: IntCounter,
 }
 
 impl Counters {
@@ -43,6 +45,7 @@ impl Counters {
             store_heartbeats: counter("tinykv_scheduler_store_heartbeats_total", "Store heartbeats accepted"),
             region_heartbeats: counter("tinykv_scheduler_region_heartbeats_total", "Region heartbeats received"),
             timestamps: counter("tinykv_scheduler_timestamps_total", "Timestamps allocated"),
+            splits: counter("tinykv_scheduler_splits_total", "Regions created by splits"),
             registry: registry.clone(),
         };
         register(&registry, ProcessCollector::for_self());
@@ -82,7 +85,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         let states = cluster.store_states();
         look(cluster, &states, &moment);
         add_problems(&problems, &moment);
-        add_region_health(cluster, &states, &problems, &moment);
+        add_regions(cluster, &states, &problems, &moment);
         add_safe_points(cluster, now_ms, &moment);
     });
     let leads = looked.is_ok();
@@ -95,6 +98,14 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
     }
     let build = [(program::version(), 1)];
     moment.add("tinykv_build_info", "Always 1; the label is the program's version", "version", build);
+    // Its name need not be unique.
+    let member = [(format!("scheduler {}", node.own.address().unwrap_or_default()), 1)];
+    moment.add(
+        "tinykv_member_info",
+        "Always 1; the label is the store's id or the scheduler's address",
+        "member",
+        member,
+    );
     moment.add_one("tinykv_scheduler_leads", "1 if this scheduler is the leader", u64::from(leads));
     if let Some(left) = site.security.expiry().map(Expiry::seconds_left) {
         let left = u64::try_from(left).unwrap_or_default();
@@ -106,11 +117,16 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         );
     }
     let mut text = String::new();
-    for registry in [&node.counters.registry, &moment.0] {
-        TextEncoder::new()
-            .encode_utf8(&registry.gather(), &mut text)
-            .expect("invariant: writing into a string cannot fail");
+    let mut families = [node.counters.registry.gather(), moment.0.gather()].concat();
+    for family in &mut families {
+        // The library counts whole seconds, which turns a light load into a sawtooth.
+        if family.name() == "process_cpu_seconds_total" {
+            let mut exact = prometheus::proto::Counter::default();
+            exact.set_value(program::cpu_time().as_secs_f64());
+            family.mut_metric()[0].set_counter(exact);
+        }
     }
+    TextEncoder::new().encode_utf8(&families, &mut text).expect("invariant: writing into a string cannot fail");
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
@@ -126,10 +142,6 @@ fn look<E: Engine>(cluster: &Cluster<E>, states: &BTreeMap<u64, &str>, moment: &
     });
     of_stores("tinykv_scheduler_store_regions", "Regions with a replica on the store", &|id| {
         load(id).region_count as u64
-    });
-    of_stores("tinykv_scheduler_store_leaders", "Regions that the store leads", &|id| load(id).leader_count as u64);
-    of_stores("tinykv_scheduler_store_bytes", "Approximate size of the store's replicas", &|id| {
-        load(id).region_size << 20
     });
     moment.add_one("tinykv_scheduler_regions", "Regions in the cluster", cluster.regions().len() as u64);
     let of_disks = |name: &str, help: &str, number: fn(&StoreStats) -> u64| {
@@ -170,7 +182,7 @@ fn add_problems(problems: &[HealthProblem], moment: &Moment) {
 }
 
 /// Visits every region, not only the first [`super::REGIONS`]: an alert must not miss the others.
-fn add_region_health<E: Engine>(
+fn add_regions<E: Engine>(
     cluster: &Cluster<E>,
     states: &BTreeMap<u64, &str>,
     problems: &[HealthProblem],
@@ -181,12 +193,27 @@ fn add_region_health<E: Engine>(
     let named: BTreeSet<u64> = outages.flat_map(HealthProblem::regions).copied().collect();
     let wanted = cluster.config().max_peer_count as usize;
     let (mut leaderless, mut under_replicated) = (0, 0);
+    let stores = cluster.stores().iter().filter(|store| !store.is_tombstone());
+    let mut leaders: BTreeMap<u64, u64> = stores.map(|store| (store.meta.id, 0)).collect();
+    let mut bytes = leaders.clone();
     for region in cluster.regions().iter() {
         let voters = || region.meta.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
         let live = voters().filter(|peer| is_live(peer)).count();
         leaderless += u64::from(region.leader.is_none() || named.contains(&region.id()));
         under_replicated += u64::from(live < wanted);
+        // The map keeps a region's last leader until another one reports.
+        if let Some(leader) = region.leader.filter(|leader| is_live(leader) && !named.contains(&region.id())) {
+            leaders.entry(leader.store_id).and_modify(|count| *count += 1);
+        }
+        let size = cluster.region_bytes(region);
+        for peer in &region.meta.peers {
+            bytes.entry(peer.store_id).and_modify(|sum| *sum = sum.saturating_add(size));
+        }
     }
+    moment.add("tinykv_scheduler_store_leaders", "Regions that the store leads with a quorum", "store", leaders);
+    moment.add("tinykv_scheduler_store_bytes", "Approximate size of the store's replicas", "store", bytes);
+    let at_risk = cluster.regions_at_risk().len() as u64;
+    moment.add_one("tinykv_scheduler_regions_at_risk", "Regions that are one failure from an outage", at_risk);
     moment.add_one("tinykv_scheduler_regions_leaderless", "Regions without a live leader or a quorum", leaderless);
     moment.add_one(
         "tinykv_scheduler_regions_under_replicated",

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/` | a page that shows the cluster as it is ([`page`]) |
 //! | `/status` | what it shows, as JSON ([`status`]) |
+//! | `/load` | its charts and heatmap ([`load`]) |
 //! | `/why/region/ID`, `/why/store/ID` | why something moves, or does not, in words |
 //! | `/metrics` | for Prometheus ([`metrics`]) |
 //! | `/health`, `/ready` | probes; the server responds to them itself, also during the start |
@@ -11,14 +12,16 @@
 //! | `/pd/api/v1/…` | what tools ask TiKV's own scheduler ([`pd_api`]) |
 //! | `/pd/api/v2/keyspaces` | PD's routes for keyspaces ([`keyspaces`]) |
 //!
-//! A GET changes nothing, and [`changes`] guards every other method. Every scheduler answers for itself; only the one that leads knows the cluster, and the others send the asker there. The page
-//! goes on by itself when another one leads.
+//! A GET changes nothing, and [`changes`] guards every other method. Only the leader knows the cluster. A follower
+//! redirects to it, or [`forward`]s the page's requests.
 
 mod changes;
 mod checkers;
+mod forward;
 mod history;
 mod keyspaces;
 mod label_rules;
+mod load;
 mod metrics;
 mod page;
 mod pd_api;
@@ -40,8 +43,11 @@ use security::Security;
 use storage::Engine;
 use tonic::service::Routes;
 
+use self::forward::Forwarder;
 pub(crate) use self::history::{History, Load};
+pub(crate) use self::load::LoadHistory;
 pub(crate) use self::metrics::Counters;
+use super::ext::etcd::Links;
 use super::node::{Cluster, Node};
 use crate::state::{Error, Result};
 
@@ -52,17 +58,21 @@ const REGIONS: usize = 10_000;
 struct Site<E: Engine> {
     node: Arc<Node<E>>,
     security: Security,
+    forwarder: Forwarder,
 }
 
 type Shared<E> = State<Arc<Site<E>>>;
 
 /// All that is answered to requests that are no calls of gRPC.
-pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security) -> Routes {
-    let site = Arc::new(Site { node, security });
+pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security, links: Arc<Links>) -> Routes {
+    let site = Arc::new(Site { node, security, forwarder: Forwarder::new(links) });
     let pages = Router::new()
-        .route("/", get(page::show))
         .route("/status", get(status::show::<E>))
         .route("/why/{what}/{id}", get(why::<E>))
+        .route("/load", get(load::show::<E>))
+        // It applies only to the routes above.
+        .route_layer(middleware::from_fn_with_state(site.clone(), forward::to_leader))
+        .route("/", get(page::show))
         .route("/health/cluster", get(problems::probe::<E>))
         .route("/metrics", get(metrics::show::<E>))
         .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))

@@ -1,5 +1,4 @@
-//! The page that one leaves open on a second screen. It is one file without anything from elsewhere, put together here from its pieces in `page/`; what it shows
-//! it reads from `/status`.
+//! The dashboard: one self-contained file, assembled from `page/`. It reads `/status` and `/load`.
 
 use axum::http::header;
 use axum::response::{Html, IntoResponse};
@@ -11,8 +10,12 @@ const PAGE: &str = concat!(
     "</style><script type=module>",
     include_str!("page/layout.js"),
     include_str!("page/map.js"),
-    include_str!("page/chart.js"),
     include_str!("page/keys.js"),
+    include_str!("page/load.js"),
+    include_str!("page/chart.js"),
+    include_str!("page/axis.js"),
+    include_str!("page/heatmap.js"),
+    include_str!("page/findings.js"),
     include_str!("page/main.js"),
     "</script>",
 );

@@ -60,6 +60,8 @@ struct ClusterStatus {
     problems: Vec<Value>,
     /// The regions that serve nothing according to `problems`.
     unavailable_regions: Vec<u64>,
+    /// How many others are one failure from an outage.
+    regions_at_risk: usize,
     stores: Vec<StoreStatus>,
     region_count: usize,
     /// In the order of their keys; only the first of very many.
@@ -96,7 +98,9 @@ struct RegionStatus {
     /// The name of its keyspace, or the id if that has no name.
     #[serde(skip_serializing_if = "Option::is_none")]
     keyspace: Option<String>,
+    /// Rounded up.
     mib: u64,
+    bytes: u64,
     keys: u64,
     /// The store that leads it; 0 = none is known.
     leader: u64,
@@ -173,6 +177,7 @@ fn cluster_status<E: Engine>(
         replicas: cluster.config().max_peer_count,
         problems: problems.iter().map(problem_status).collect(),
         unavailable_regions: outages.flat_map(|problem| problem.regions().iter().take(REGIONS)).copied().collect(),
+        regions_at_risk: cluster.regions_at_risk().len(),
         stores: all.map(|store| store_status(store, &stores, site.node.history.of(store.meta.id))).collect(),
         region_count: cluster.regions().len(),
         regions: cluster.regions().iter().take(REGIONS).map(|region| region_status(cluster, region)).collect(),
@@ -208,6 +213,7 @@ fn region_status<E: Engine>(cluster: &Cluster<E>, region: &RegionInfo) -> Region
         version: EpochVersion::new(epoch.version).without_keyspace(),
         keyspace: proto::keyspace::of_region(meta).map(name),
         mib: region.approximate_size.into(),
+        bytes: cluster.region_bytes(region),
         keys: region.approximate_keys,
         leader: region.leader.map_or(0, |leader| leader.store_id),
         stores: meta.peers.iter().map(|peer| peer.store_id).collect(),

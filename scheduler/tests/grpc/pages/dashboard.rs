@@ -1,5 +1,7 @@
 //! Clicks and types through the dashboard in Chromium.
 
+mod traffic;
+
 use proto::EpochVersion;
 use proto::keyspace::Mode;
 use proto::metapb::{Region, Store, StoreLabel};
@@ -8,8 +10,10 @@ use proto::pdpb::{StoreHeartbeatRequest, StoreStats};
 use serde_json::json;
 
 use super::browser::Browser;
+use super::load::{frame, writes};
 use super::{get, with_reports};
 use crate::common::*;
+use crate::disk_failures::wait_until;
 use crate::keyspaces::{call, with_stores};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
@@ -34,9 +38,24 @@ fn search(browser: &mut Browser, text: &str) {
     browser.expect_text("#found h2", text);
 }
 
+#[track_caller]
+fn choose_next(browser: &mut Browser, select: &str) {
+    browser.click(select);
+    browser.press("ArrowDown");
+    browser.press("Enter");
+}
+
+/// An expression for a canvas's pixels.
+fn pixels(canvas: &str) -> String {
+    let canvas = format!("$('{canvas}')");
+    format!(
+        "new Uint32Array({canvas}.getContext('2d').getImageData(0, 0, {canvas}.width, {canvas}.height).data.buffer)"
+    )
+}
+
 /// Waits until the page has requested the status twice more, and so has handled one response.
 fn wait_for_update(browser: &mut Browser) {
-    let requests = "performance.getEntriesByName(location.origin + '/status').length";
+    let requests = "performance.getEntriesByName(location.origin + '/status?forward').length";
     let before = browser.evaluate(requests);
     browser.expect(&format!("{requests} >= {before} + 2"));
 }
@@ -199,9 +218,7 @@ async fn a_keyspace_is_named_and_searched_without_its_prefix() {
 
     search(browser, "cart:499");
     expect_selected(browser, "Region", 1);
-    browser.click("#keyspace");
-    browser.press("ArrowDown");
-    browser.press("Enter");
+    choose_next(browser, "#keyspace");
     expect_selected(browser, "Region", 200);
     browser.expect_text("#picked", "shop, transactional keys");
     browser.expect_text("#picked", "from the start to \"cart:500\"");
@@ -243,9 +260,9 @@ async fn versions_are_shown_and_a_mix_is_pointed_out() {
 async fn a_region_without_a_quorum_loses_the_colour_of_its_running_leader() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "#region=1") else { return };
+    choose_next(browser, "#colouring");
     // Store 2's colour, #e69f00, as an opaque little-endian pixel.
-    let pixels = "$('#cells').getContext('2d').getImageData(0, 0, $('#cells').width, $('#cells').height).data.buffer";
-    let shows_leader = format!("new Uint32Array({pixels}).includes(0xff009fe6)");
+    let shows_leader = format!("{}.includes(0xff009fe6)", pixels("#cells"));
     browser.expect(&shows_leader);
     for store_id in [1, 3] {
         let stats = Some(StoreStats { store_id, is_stopping: true, ..Default::default() });
@@ -270,11 +287,25 @@ async fn an_unused_label_is_listed_but_is_not_a_repair() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: make test-all PARTS=browser"]
-async fn a_browser_that_reaches_only_a_follower_is_told_the_leader() {
+async fn a_follower_that_cannot_forward_names_the_leader() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "") else { return };
     let follower = json!({ "schedulers": [{ "name": "s2", "url": "http://s2.invalid", "leads": true }] });
     let status = "{ status: url.startsWith(location.origin) ? 200 : 502 }";
     browser.evaluate(&format!("void (fetch = async url => new Response('{follower}', {status}))"));
     browser.expect_text("#verdict", "cannot reach the scheduler leader, s2 at http://s2.invalid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
+async fn the_page_works_through_a_follower_alone() {
+    let leader = with_reports().await;
+    let follower = TestScheduler::start_joining(&leader).await;
+    frame(&leader, [writes(2, 1, ["a".into()])]).await;
+    wait_until(async || get(&follower, "/status?forward").await["leads"] == true).await;
+    let Some(browser) = &mut open(&follower, "#store=2") else { return };
+    browser.expect_text("#why", "Store 2 is up");
+    browser.expect_text("#writes", "500/s");
+    browser.expect_text("#schedulers li", "joined");
+    browser.expect("performance.getEntriesByType('resource').every(({ name }) => name.startsWith(location.origin))");
 }

@@ -1,5 +1,7 @@
 //! The files in `deploy/monitoring`, with a real Prometheus that scrapes a real cluster. Needs `prometheus` and `promtool`.
 
+mod outage;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -83,12 +85,18 @@ impl Prometheus {
         Ok(response["data"].clone())
     }
 
-    /// The labels of the query's series whose values are numbers.
-    async fn query(&self, query: &str) -> Result<Vec<Value>, String> {
+    /// The labels and values of the query's series whose values are numbers.
+    async fn samples(&self, query: &str) -> Result<Vec<(Value, f64)>, String> {
         let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
         let data = self.api(&format!("query?query={encoded}")).await?;
         let numbers = items(&data["result"]).filter(|series| text(&series["value"][1]) != "NaN");
-        Ok(numbers.map(|series| series["metric"].clone()).collect())
+        let value = |series: &Value| text(&series["value"][1]).parse().expect("a number");
+        Ok(numbers.map(|series| (series["metric"].clone(), value(series))).collect())
+    }
+
+    /// Their labels alone.
+    async fn query(&self, query: &str) -> Result<Vec<Value>, String> {
+        Ok(self.samples(query).await?.into_iter().map(|(labels, _)| labels).collect())
     }
 
     async fn wait_for_data(&self, query: &str) -> Vec<Value> {
@@ -124,15 +132,21 @@ fn is_disk_low() -> bool {
     disk.f_bavail * 9 < disk.f_blocks
 }
 
-/// Every query of the Grafana dashboard with its legend, as Grafana would send it.
+/// The Grafana dashboard, with its variables replaced as Grafana would.
+fn dashboard() -> Value {
+    let json = read("deploy/monitoring/grafana-dashboard.json");
+    serde_json::from_str(&json.replace("$cluster", "tinykv").replace("$__rate_interval", "10s")).expect("JSON")
+}
+
+/// Every query of its panels, with the legend.
 fn dashboard_queries() -> Vec<(String, String)> {
-    let dashboard: Value = serde_json::from_str(&read("deploy/monitoring/grafana-dashboard.json")).expect("JSON");
+    let dashboard = dashboard();
     let mut queries = Vec::new();
     for panel in items(&dashboard["panels"]).filter(|panel| panel["type"] != "row") {
         assert_eq!(panel["datasource"]["uid"], "${datasource}", "{}", panel["title"]);
         assert!(items(&panel["targets"]).next().is_some(), "{} has no query", panel["title"]);
         for target in items(&panel["targets"]) {
-            let query = text(&target["expr"]).replace("$cluster", "tinykv").replace("$__rate_interval", "10s");
+            let query = text(&target["expr"]).to_owned();
             queries.push((query, target["legendFormat"].as_str().unwrap_or_default().to_owned()));
         }
     }
@@ -148,7 +162,9 @@ fn metrics_in(query: &str) -> impl Iterator<Item = &str> {
 async fn check_queries(prometheus: &Prometheus) {
     let queries = dashboard_queries();
     for (query, legend) in &queries {
-        let series = prometheus.wait_for_data(query).await;
+        // This cluster has no TLS, so another gauge of every process stands in.
+        let series = prometheus.wait_for_data(&query.replace(CERTIFICATE_METRIC, "process_max_fds")).await;
+        assert_ne!(legend, "{{instance}}", "{query} does not name the member");
         for (label, _) in legend.split("{{").filter_map(|part| part.split_once("}}")) {
             assert!(series.iter().all(|labels| labels[label].is_string()), "{query} has no label {label}: {series:?}");
         }
@@ -158,6 +174,22 @@ async fn check_queries(prometheus: &Prometheus) {
     let all = rules.iter().map(|rule| text(&rule["query"])).chain(queries.iter().map(|(query, _)| query.as_str()));
     for metric in all.flat_map(metrics_in).filter(|metric| *metric != CERTIFICATE_METRIC) {
         assert!(!prometheus.query(metric).await.expect("a query").is_empty(), "no process exports {metric}");
+    }
+}
+
+async fn record_backup(cluster: &Cluster) {
+    let scheduler = cluster.scheduler_client().await;
+    let now = scheduler.cluster_time().await.expect("the time").as_secs();
+    let record = format!("{}scheduled/cluster", proto::BACKUP_RECORD_PREFIX);
+    scheduler.etcd_put(record.into(), now.to_string().into()).await.expect("record a backup");
+}
+
+/// Reads a change feed for ever, so that its panels have data.
+async fn follow_changes(cluster: &Cluster) {
+    let client = cluster.client().await;
+    let mut feed = client.changes(.., client.transactions().snapshot().await.expect("a timestamp").ts(), false);
+    loop {
+        feed.next().await.expect("changes");
     }
 }
 
@@ -191,10 +223,7 @@ async fn the_dashboard_has_data_and_alerts_follow_failures() {
     let store_config = "[raftstore]\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n[gc]\ninterval = \"1s\"\n";
     let options = Options::default().store_config(store_config).scheduler_args(vec![]);
     let mut cluster = Cluster::start_with(options).await;
-    let scheduler = cluster.scheduler_client().await;
-    let now = scheduler.cluster_time().await.expect("the time").as_secs();
-    let record = format!("{}scheduled/cluster", proto::BACKUP_RECORD_PREFIX);
-    scheduler.etcd_put(record.into(), now.to_string().into()).await.expect("record a backup");
+    record_backup(&cluster).await;
     let prometheus = Prometheus::start(&cluster).await;
     let (raw, transactions) = (cluster.raw_client().await, cluster.txn_client().await);
     let load = async {
@@ -209,7 +238,10 @@ async fn the_dashboard_has_data_and_alerts_follow_failures() {
         }
     };
     let healthy = async {
-        check_queries(&prometheus).await;
+        tokio::select! {
+            () = check_queries(&prometheus) => {}
+            () = follow_changes(&cluster) => {}
+        }
         // By then every rule has had enough samples to fire.
         prometheus.wait_for_data("tinykv_scheduler_gc_safe_point_seconds offset 25s > 0").await;
         prometheus.wait_for_alerts(&[]).await;

@@ -52,7 +52,7 @@ impl Links {
     }
 
     /// The link for one call of `client`.
-    pub(super) fn check_out(self: &Arc<Self>, mut client: Client) -> Checkout {
+    pub(crate) fn check_out(self: &Arc<Self>, mut client: Client) -> Checkout {
         let Pool { busy, idle } = &mut *lock(&self.pool);
         if busy.len() >= self.limit && !busy.contains_key(&client) {
             client = busy.iter().min_by_key(|(_, (_, calls))| *calls).map_or(client, |(other, _)| *other);
@@ -64,7 +64,7 @@ impl Links {
 }
 
 /// One call's use of a link, until this is dropped.
-pub(super) struct Checkout {
+pub(crate) struct Checkout {
     links: Arc<Links>,
     client: Client,
     link: Link,
@@ -72,7 +72,7 @@ pub(super) struct Checkout {
 
 impl Checkout {
     /// The connection to the leader at `address`; `None` if it is unreachable.
-    pub(super) async fn connect(&self, address: &str) -> Option<Channel> {
+    pub(crate) async fn connect(&self, address: &str) -> Option<Channel> {
         let channel = {
             let mut link = lock(&self.link);
             if link.0 != address {
@@ -92,7 +92,7 @@ impl Checkout {
     }
 
     /// Forgets a failed connection, and the idle ones, each of which would fail another call if the leader is gone.
-    pub(super) fn disconnect(&self) {
+    pub(crate) fn disconnect(&self) {
         *lock(&self.link) = Default::default();
         lock(&self.links.pool).idle.clear();
     }

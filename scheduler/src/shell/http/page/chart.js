@@ -1,46 +1,52 @@
-// What the stores had to do over time, one upon the other.
+// The tiles: throughput, latency and failures over time, and the regions at risk.
 
-const STEP_MS = 10_000, STEPS = 90;
-/** What was told of each store by time: another scheduler that leads begins to count anew, the page does not. */
-const loads = new Map();
+/** Draws layers of `[colour, value of a frame]`, each over the previous one, and returns the peak. */
+function drawChart(name, layers) {
+  const frames = shownFrames(), width = 100 * FRAME_MS / windowMs();
+  const peak = Math.max(0, ...frames.map(frame => layers[0]?.[1](frame) ?? 0));
+  $(`${name}-chart`).replaceChildren(...layers.map(([colour, valueOf]) => {
+    const path = document.createElementNS('http://www.w3.org/2000/svg', 'path');
+    const bar = frame => `M${100 * timeShare(frame.until_ms)} 1v${-(valueOf(frame) ?? 0) / (peak || 1)}h${-width}V1Z`;
+    path.setAttribute('d', frames.map(bar).join(''));
+    path.style.fill = colour;
+    return path;
+  }));
+  return peak;
+}
 
-function remember(cluster) {
-  for (const store of cluster.stores) {
-    const known = loads.get(store.id) ?? loads.set(store.id, new Map()).get(store.id);
-    for (const [until, ...load] of store.load) known.set(until, load);
-    for (const until of known.keys()) if (until < cluster.now_ms - STEP_MS * (STEPS + 3)) known.delete(until);
+function showTile(name, value, note, state = '') {
+  fill(name, value);
+  fill(`${name}-note`, note);
+  $(name).closest('section').className = state;
+}
+
+/** Without a scheduler leader, the last figures would look current. */
+function clearTiles() {
+  for (const { id } of document.querySelectorAll('#tiles output')) showTile(id, 'unknown', '');
+}
+
+function showTiles() {
+  const frame = currentFrame(), total = frame?.total, unavailable = cluster.unavailable_regions.length;
+  const failed = total?.failures ? total.failures / (total.failures + served(total)) : 0;
+  const isFailing = unavailable || failed > .5, state = isFailing ? 'wrong' : '';
+  const stores = [...new Set(shownFrames().flatMap(frame => Object.keys(frame.stores)))].map(Number);
+  for (const kind of ['read', 'write']) {
+    const rate = `${kind}s`, latency = `${kind}_ms`;
+    const stack = (store, at) => [colourOf(store), frame => sum(stores.slice(at).map(id => frame.stores[id]?.[rate] ?? 0))];
+    showTile(rate, total ? rateText(total[rate]) : 'unknown', `peak ${rateText(drawChart(rate, stores.map(stack)))}`, state);
+
+    const peak = drawChart(`${kind}-latency`, [['var(--faint)', frame => frame.total[latency]?.[1]], ['var(--quiet)', frame => frame.total[latency]?.[0]]]);
+    const [median, p99] = total?.[latency] ?? [];
+    const note = !p99 ? '' : isFailing ? 'without the failed requests' : `median ${msText(median)} · peak ${msText(peak)}`;
+    showTile(`${kind}-latency`, p99 ? msText(p99) : total ? 'none served' : 'unknown', note, state);
   }
-}
+  const peak = drawChart('failures', [['var(--wrong)', frame => frame.total.failures]]);
+  const silent = cluster.stores.filter(store => !frame?.stores[store.id]).length;
+  const note = silent ? `no report from ${many(silent, 'store')}` : failed ? `${percent(failed)} of requests` : `peak ${rateText(peak)}`;
+  showTile('failures', total ? rateText(total.failures) : 'unknown', note, state || (failed > .01 ? 'heals' : ''));
 
-/** Reads (0) or writes (1) a second of a store at each step, the oldest first. A report counts until the next one, but not for ever. */
-function series(store, kind, now) {
-  const reports = [...(loads.get(store) ?? [])].sort((a, b) => a[0] - b[0]);
-  return Array.from({ length: STEPS + 1 }, (_, step) => {
-    const at = now - (STEPS - step) * STEP_MS;
-    const report = reports.find(([until]) => until >= at) ?? reports.at(-1);
-    return report && Math.abs(report[0] - at) < 3 * STEP_MS ? report[1][kind] : 0;
-  });
-}
-
-function drawLoad(cluster) {
-  remember(cluster);
-  ['reads', 'writes'].forEach((name, kind) => {
-    const layers = cluster.stores.map(store => [store.id, series(store.id, kind, cluster.now_ms)]);
-    const sums = Array.from({ length: STEPS + 1 }, (_, step) => layers.reduce((sum, [, line]) => sum + line[step], 0));
-    const highest = Math.max(1, ...sums), below = Array(STEPS + 1).fill(0);
-    const point = (value, step) => `${(step * 300 / STEPS).toFixed(1)} ${(62 - value / highest * 58).toFixed(1)}`;
-    const paths = layers.map(([store, line]) => {
-      const floor = below.map(point).reverse();
-      line.forEach((value, step) => below[step] += value);
-      const path = document.createElementNS('http://www.w3.org/2000/svg', 'path');
-      path.setAttribute('d', `M${below.map(point).concat(floor).join('L')}Z`);
-      path.setAttribute('fill', colourOf(store));
-      return path;
-    });
-    document.getElementById(`${name}-chart`).replaceChildren(...paths);
-    const now = sums.at(-1);
-    document.getElementById(name).value = `${Math.round(now).toLocaleString('en')}/s · peak ${Math.round(highest).toLocaleString('en')}/s`;
-  });
-  document.getElementById('span').textContent = `Last ${STEPS * STEP_MS / 60_000} minutes, by store`;
+  const risk = cluster.regions_at_risk;
+  if (unavailable) showTile('risk', 'outage', `${number(unavailable)} already unavailable${risk ? `, ${number(risk)} at risk` : ''}`, 'wrong');
+  else showTile('risk', risk === undefined ? 'unknown' : many(risk, 'region'), `of ${number(cluster.region_count)}`, risk ? 'heals' : '');
 }
 

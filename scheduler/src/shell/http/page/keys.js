@@ -36,18 +36,48 @@ const parseKey = typed => typed.split(/(\\\\|\\x[0-9a-fA-F]{2})/).map((part, at)
 const prefixOf = region => region.keyspace ? region.start_key.slice(0, 8) : '';
 const kindOf = region => prefixOf(region).startsWith(utf8('r')) ? 'raw' : 'transactional';
 
-/** A region's range in the user's keys, without the keyspace's prefix. */
-function rangeText(region) {
+/** A region's start and end in the user's keys, without the keyspace's prefix. */
+function boundTexts(region) {
   const prefix = prefixOf(region);
   const bound = (key, open) => key.startsWith(prefix) && key !== prefix ? `"${keyText(key.slice(prefix.length))}"` : open;
-  return `from ${bound(decode(region.start_key), 'the start')} to ${bound(decode(region.end_key), 'the end')}`;
+  return [`from ${bound(decode(region.start_key), 'the start')}`, `to ${bound(decode(region.end_key), 'the end')}`];
+}
+const rangeText = region => boundTexts(region).join(' ');
+
+/** A sampled key as its user wrote it, after the name of its keyspace. */
+function sampleText({ key, isTruncated }, regions) {
+  const region = regionOf(regions, key) ?? {};
+  return `${region.keyspace ? `${region.keyspace} ` : ''}"${keyText(decode(key).slice(prefixOf(region).length))}${isTruncated ? '…' : ''}"`;
+}
+
+/** Omits the middle of a long text, because neighbouring keys often differ only at their ends. */
+function shortened(text, length) {
+  const characters = [...text], head = Math.floor(length / 2);
+  return characters.length <= length ? text : [...characters.slice(0, head), '…', ...characters.slice(head + 1 - length)].join('');
+}
+
+/** A binary search for the number of leading items that pass the test. */
+function countWhile(items, test) {
+  let low = 0, high = items.length;
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (test(items[middle])) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+const holds = (region, stored) => region.start_key <= stored && (!region.end_key || stored < region.end_key);
+
+function regionOf(regions, stored) {
+  const region = regions[countWhile(regions, region => region.start_key <= stored) - 1];
+  return region && holds(region, stored) ? region : undefined;
 }
 
 /** The regions that the typed text can mean, each with its reasons. `keyspace` is empty for the keys of API V1. */
 function search(regions, typed, keyspace) {
   const key = parseKey(typed), found = new Map();
   const add = (region, reason) => region && found.set(region.id, [...found.get(region.id) ?? [], reason]);
-  const holds = (region, stored) => region.start_key <= stored && (!region.end_key || stored < region.end_key);
   add(regions.find(region => String(region.id) === typed.trim()), 'region id');
   for (const kind of ['transactional', 'raw']) {
     // Only the raw keys of API V1 are compared with bounds as they are.

@@ -1,9 +1,9 @@
 // Where the cells of a column stand: numbers in, rectangles out.
 
-/** Cuts a rectangle into one for each weight, in rows from the top left, about as wide as high. */
+/** Cuts a rectangle into one for each weight, in rows from the top left, about three times as wide as high to fit a key. */
 function cut(weights, { x, y, width, height }) {
   const total = weights.reduce((sum, weight) => sum + weight, 0);
-  const count = Math.max(1, Math.min(weights.length, Math.round(Math.sqrt(weights.length * height / width))));
+  const count = Math.max(1, Math.min(weights.length, Math.round(Math.sqrt(3 * weights.length * height / width))));
   // A weight belongs to the row in which its middle lies, so that a small change moves few of them.
   const rows = Array.from({ length: count }, () => []);
   let passed = 0;

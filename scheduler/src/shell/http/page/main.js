@@ -20,7 +20,9 @@ function fill(id, ...children) {
 
 const number = value => value.toLocaleString('en');
 const many = (count, thing) => `${number(count)} ${thing}${count === 1 ? '' : 's'}`;
-const size = mib => mib < 1024 ? `${number(Math.round(mib))} MiB` : mib < 1024 ** 2 ? `${(mib / 1024).toFixed(1)} GiB` : `${(mib / 1024 ** 2).toFixed(1)} TiB`;
+const size = mib => mib < 1 ? `${number(Math.ceil(mib * 1024))} KiB` : mib < 1024 ? `${number(Math.round(mib))} MiB` : mib < 1024 ** 2 ? `${(mib / 1024).toFixed(1)} GiB` : `${(mib / 1024 ** 2).toFixed(1)} TiB`;
+/** Earlier schedulers send only whole mebibytes. */
+const mibOf = region => region.bytes === undefined ? region.mib : region.bytes / 1024 ** 2;
 const span = ms => ms < 60_000 ? `${Math.max(0, Math.round(ms / 1000))} s` : ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
 
 // ---- who knows the cluster ----
@@ -31,20 +33,20 @@ let namedLeader;
 
 async function get(url) {
   try {
-    const answer = await fetch(url, { signal: AbortSignal.timeout(3000), cache: 'no-store' });
+    const answer = await fetch(url, { signal: AbortSignal.timeout(6000), cache: 'no-store' });
     return answer.ok ? await answer.text() : null;
   } catch {
     return null;
   }
 }
 
-/** Asks the scheduler that has led last, then all others: one of them may have taken over. */
+/** Tries the scheduler that responded last, then all others. A follower forwards the request to the leader. */
 async function ask() {
   const urls = [leading, location.origin, ...schedulers];
   namedLeader = undefined;
   for (let at = 0; at < urls.length; at++) {
     if (urls.indexOf(urls[at]) < at) continue;
-    const answer = await get(`${urls[at]}/status`);
+    const answer = await get(`${urls[at]}/status?forward`);
     if (answer === null) continue;
     const status = JSON.parse(answer);
     schedulers = status.schedulers.map(scheduler => scheduler.url);
@@ -60,21 +62,24 @@ async function ask() {
 
 async function look() {
   const isLive = () => !still && !document.hidden;
-  const status = isLive() ? await ask() : undefined;
+  const started = performance.now(), status = isLive() ? await ask() : undefined;
+  if (status) await updateLoad(leading, status.cluster.now_ms);
   // A click is lost if its element is replaced while the button is down.
-  if (status && isLive() && !document.querySelector('#stores :active, #work li:active')) {
+  if (status && isLive() && !document.querySelector('#stores :active, #heatmap :active, aside li:active')) {
     cluster = status.cluster;
     const unavailable = new Set(cluster.unavailable_regions);
     cluster.regions.forEach(region => region.unavailable = unavailable.has(region.id));
     show(status);
   } else if (status === null && isLive()) {
     const cause = namedLeader
-      ? `This browser cannot reach the scheduler leader, ${namedLeader.name} at ${namedLeader.url}: open its dashboard.`
+      ? `This page cannot reach the scheduler leader, ${namedLeader.name} at ${namedLeader.url}, even through a follower.`
       : 'No scheduler leader is reachable: a majority of the schedulers must be running.';
     verdict('wrong', cluster ? `${cause} Showing the last known state.` : cause);
     document.body.classList.add('stale');
+    clearTiles();
   }
-  setTimeout(look, 1000);
+  // A large cluster is polled less often, so that the page occupies neither the scheduler nor the browser.
+  setTimeout(look, status ? Math.min(FRAME_MS, Math.max(1000, 8 * (performance.now() - started))) : 1000);
 }
 
 // ---- what is told ----
@@ -96,6 +101,7 @@ function show(status) {
   else if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
   else if (cluster.problems.some(isRepair)) verdict('heals', 'The scheduler is repairing the cluster');
   else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all healthy`);
+  status.schedulers.sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   fill('schedulers', ...status.schedulers.map(({ name, leads, answers, url, version }) =>
     el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leader, at ${url}` : answers ? url : `${url} is unreachable: restart it` }, name, el('small', {}, versionText(version)))));
   showVersions(status.schedulers);
@@ -104,11 +110,18 @@ function show(status) {
     el('li', { className: heals ? 'heals' : '' }, el('b', {}, what), el('span', {}, ...remedy.split(/(tinykv-ctl .*)/).map((part, at) => at % 2 ? el('code', {}, part) : part)))));
   cluster.stores.forEach(store => colourOf(store.id));
   fill('stores', ...cluster.stores.map(head));
-  place(cluster);
+  showLoad();
   canvas.setAttribute('aria-label', cluster.stores.map(store => `store ${store.id}: ${many(held(store).length, 'replica')}`).join(', '));
   showWork();
-  drawLoad(cluster);
   showPicked();
+}
+
+function showLoad() {
+  if (!cluster) return;
+  if (!document.body.classList.contains('stale')) showTiles();
+  showFindings();
+  showHeatmap();
+  place(cluster);
 }
 
 /** Programs before 0.1.2 report no version. */
@@ -131,15 +144,22 @@ function showKeyspaces() {
 
 const held = store => cluster.regions.filter(region => region.stores.includes(store.id));
 
+function trafficText(summary) {
+  if (!summary) return 'no load report';
+  const latencies = ['write', 'read'].map(kind => summary[`${kind}_ms`] && `${kind} p99 ${msText(summary[`${kind}_ms`][1])}`);
+  return [`serves ${rateText(served(summary))}`, summary.failures && `fails ${rateText(summary.failures)}`, ...latencies].filter(Boolean).join(' · ');
+}
+
 function head(store) {
   const regions = held(store), leads = regions.filter(region => region.leader === store.id && !region.unavailable).length;
   const away = !answers(store), states = { Disconnected: 'disconnected', Down: 'down', Offline: 'being removed' };
+  const identity = `${store.address} · ${versionText(store.version)}`;
   const article = el('article', { className: `${away ? 'wrong' : ''} ${picked.store === store.id ? 'picked' : ''}`, onclick: () => pick({ store: store.id }) },
     el('h3', {}, `Store ${store.id}`),
     el('p', { className: 'state' }, states[store.state] ?? `leads ${number(leads)} of ${many(regions.length, 'region')}`),
-    el('p', {}, size(regions.reduce((sum, region) => sum + region.mib, 0)), store.capacity ? ` · ${size(store.available / 1024 ** 2)} free` : ''),
-    el('p', { title: store.address }, store.address),
-    el('p', { className: 'version', title: versionText(store.version) }, versionText(store.version)));
+    el('p', {}, trafficText(currentFrame()?.stores[store.id])),
+    el('p', {}, size(sum(regions.map(mibOf))), store.capacity ? ` · ${size(store.available / 1024 ** 2)} free` : ''),
+    el('p', { title: identity }, identity));
   article.style.setProperty('--colour', colourOf(store.id));
   return article;
 }
@@ -183,15 +203,16 @@ async function showPicked() {
   if (!region && !store) return;
   const facts = region
     ? [...(region.keyspace ? [['keyspace', `${region.keyspace}, ${kindOf(region)} keys`]] : []),
-      ['range', rangeText(region)], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
+      ['range', rangeText(region)], ['size', `${size(mibOf(region))}, about ${many(region.keys, 'key')}`],
+      ['load', rateOf(region) ? `about ${load.regions[region.id].map(rounded).join(' reads and ')} writes per second` : 'none sampled'],
       ['leader', region.leader ? `${region.unavailable ? 'not serving; last on ' : ''}store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
     : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`],
-      ['version', versionText(store.version)], ['labels', Object.entries(store.labels ?? {}).map(label => label.join('=')).join(', ') || '–']];
+      ['load', trafficText(currentFrame()?.stores[store.id])], ['version', versionText(store.version)], ['labels', Object.entries(store.labels ?? {}).map(label => label.join('=')).join(', ') || '–']];
   const asked = picked, list = facts.flatMap(([name, fact]) => [el('dt', {}, name), el('dd', {}, fact)]);
   fill('picked-title', region ? `Region ${region.id}` : `Store ${store.id}`);
   fill('facts', ...list);
   fill('why', picked.why ?? '');
-  const told = await get(`${leading}/why/${region ? 'region' : 'store'}/${(region ?? store).id}`);
+  const told = await get(`${leading}/why/${region ? 'region' : 'store'}/${(region ?? store).id}?forward`);
   if (asked === picked && told) fill('why', picked.why = told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase()));
 }
 
@@ -218,11 +239,20 @@ function pickFromAddress() {
 canvas.onmousemove = event => {
   const region = regionAt(event);
   canvas.style.cursor = region ? 'pointer' : '';
-  if (region !== marked.hovered) redraw();
-  marked.hovered = region;
+  canvas.title = region ? `Region ${region.id}, ${rangeText(region)}` : '';
+  const hovered = region && cells.length <= MAX_MOVING ? region.id : 0;
+  if (hovered !== marked.hovered) redraw();
+  marked.hovered = hovered;
 };
 canvas.onmouseleave = () => { marked.hovered = 0; redraw(); };
-canvas.onclick = event => pick(regionAt(event) ? { region: regionAt(event) } : {});
+canvas.onclick = event => pick(regionAt(event) ? { region: regionAt(event).id } : {});
+$('heat').onmousemove = event => fill('heat-cell', heatCellText(heatCellAt(event)));
+$('heat').onmouseleave = () => fill('heat-cell');
+$('heat').onclick = event => {
+  const keys = heatCellAt(event).row?.keys, region = keys && regionOf(cluster.regions, keys[keys.length >> 1]);
+  pick(region ? { region: region.id } : {});
+};
+for (const id of ['kind', 'window', 'colouring']) $(id).onchange = showLoad;
 $('help').onclick = () => $('keys').showModal();
 $('find').onsubmit = event => {
   event.preventDefault();
@@ -260,7 +290,7 @@ document.addEventListener('keydown', event => {
     return;
   }
   const store = cluster.stores[event.key - 1], hand = hands[event.key] ?? hands[event.key.toLowerCase()] ?? (store && (() => pick({ store: store.id })));
-  if (!hand || (event.key === ' ' && event.target.matches('button'))) return;
+  if (!hand || (event.key === ' ' && event.target.matches('button, select'))) return;
   event.preventDefault();
   hand();
 });
@@ -269,6 +299,6 @@ onerror = message => verdict('wrong', `The dashboard failed (${message}). Reload
 document.documentElement.dataset.theme = localStorage.theme ?? '';
 onhashchange = pickFromAddress;
 pickFromAddress();
-new ResizeObserver(() => cluster && place(cluster)).observe($('map'));
+new ResizeObserver(() => requestAnimationFrame(showLoad)).observe($('map'));
 matchMedia('(prefers-color-scheme: dark)').onchange = redraw;
 look();

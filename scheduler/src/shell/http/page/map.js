@@ -3,6 +3,9 @@
 /** Okabe and Ito's colours, which the colour-blind can tell apart, without their reds. */
 const COLOURS = ['#0072b2', '#e69f00', '#009e73', '#cc79a7', '#56b4e9', '#a6761d', '#7b6fc4', '#b3b000'];
 const MOVE_MS = matchMedia('(prefers-reduced-motion: reduce)').matches ? 0 : 700;
+/** More cells than this are too small to follow, and too slow to animate. */
+const MAX_MOVING = 1500;
+const DOT_RADIUS = 7;
 
 const canvas = document.getElementById('cells');
 const pen = canvas.getContext('2d');
@@ -37,30 +40,41 @@ function place(cluster) {
   for (const region of cluster.regions) region.stores.forEach(store => columns.get(store)?.push(region));
   const weights = new Map([...columns].map(([store, held]) => [store, held.reduce((sum, region) => sum + weight(region), 0)]));
   const fullest = Math.max(1, ...weights.values());
-  const next = [];
+  const next = [], colour = $('colouring').value === 'load' ? loadColours(cluster.regions) : region => colourOf(region.leader);
+  const total = sum(cluster.regions.map(rateOf));
+  $('map-scale').hidden = $('colouring').value !== 'load';
   cluster.stores.forEach((store, at) => {
     const held = columns.get(store.id);
     // First what nobody leads, then what this store does, then one store after the other; within these in the order of keys.
     const rank = region => !serves(region, stores) ? -2 : region.leader === store.id ? -1 : coloured.indexOf(region.leader);
     held.sort((a, b) => rank(a) - rank(b));
     const head = heads[at], room = { x: head.offsetLeft, y: 0, width: head.offsetWidth, height: height * weights.get(store.id) / fullest };
-    cut(held.map(weight), room).forEach((cell, place) => next.push({ ...cell, ...appearance(held[place], store, stores) }));
+    cut(held.map(weight), room).forEach(({ x, y, w, h }, place) => {
+      const region = held[place], is = appearance(region, store, stores), isEnlarged = is === 'full' && w * h < 100 && rateOf(region) > Math.max(HOT_RATE, total / 20);
+      next.push({ x, y, w, h, key: `${store.id}:${region.id}`, region, is, isEnlarged, colour: colour(region) });
+    });
   });
   move(next);
 }
 
-/** What a replica looks like, and what is told of it. */
-function appearance(region, store, stores) {
-  const key = `${store.id}:${region.id}`, leads = region.leader === store.id;
-  const is = !answers(store) ? 'away' : !serves(region, stores) ? 'lost'
-    : region.unready.includes(store.id) ? 'striped' : leads ? 'full' : 'pale';
-  return { key, region: region.id, is, colour: colourOf(region.leader) };
+/** Colours regions by their traffic. With the scale's floor, evenly loaded regions are not bright. */
+function loadColours(regions) {
+  const rates = regions.map(rateOf).filter(Boolean), top = Math.max(HOT_RATE, sum(rates) / 2, ...rates), idle = heat(0);
+  fill('map-top', rateText(top));
+  return region => rateOf(region) ? heat(rateOf(region) / top) : idle;
 }
+
+const appearance = (region, store, stores) => !answers(store) ? 'away' : !serves(region, stores) ? 'lost'
+  : region.unready.includes(store.id) ? 'striped' : region.leader === store.id ? 'full' : 'pale';
 
 /** Lets all cells glide from where they are now. What is new, or gets another row, comes up in its place. */
 function move(next) {
-  const same = (a, b) => a.key === b.key && a.is === b.is && a.colour === b.colour && ['x', 'y', 'w', 'h'].every(side => Math.abs(a[side] - b[side]) < .5);
-  if (next.length === cells.length && next.every((cell, at) => same(cell, cells[at]))) return redraw();
+  canvas.dataset.cells = next.length;
+  const same = (a, b) => a.key === b.key && ['x', 'y', 'w', 'h'].every(side => Math.abs(a[side] - b[side]) < .5);
+  if (next.length > MAX_MOVING || (next.length === cells.length && next.every((cell, at) => same(cell, cells[at])))) {
+    cells = next;
+    return redraw();
+  }
   const now = performance.now(), present = new Map(cells.map(cell => [cell.key, between(cell, now)]));
   const isNear = (cell, from) => from && Math.abs(cell.y - from.y) < cell.h / 2;
   cells = next.map(cell => {
@@ -68,12 +82,12 @@ function move(next) {
     return { ...cell, from: isNear(cell, from) ? from : { ...cell, light: moved < 0 ? 1 : 0 } }; // the first look needs no show
   });
   moved = now;
-  canvas.dataset.cells = next.length;
   redraw();
 }
 
 /** Where a cell is at a moment. */
 function between(cell, now) {
+  if (!cell.from) return cell;
   const part = MOVE_MS ? Math.min(1, (now - moved) / MOVE_MS) : 1, eased = 1 - (1 - part) ** 3;
   const mix = (from, to) => from + (to - from) * eased, { from } = cell;
   return { x: mix(from.x, cell.x), y: mix(from.y, cell.y), w: mix(from.w, cell.w), h: mix(from.h, cell.h), light: mix(from.light ?? 1, 1) };
@@ -90,27 +104,53 @@ function draw() {
   const now = performance.now(), css = getComputedStyle(document.body);
   pen.setTransform(devicePixelRatio, 0, 0, devicePixelRatio, 0, 0);
   pen.clearRect(0, 0, canvas.width, canvas.height);
-  pen.font = `10px ${css.fontFamily}`;
+  pen.font = `11px ${css.fontFamily}`;
   pen.textBaseline = 'middle';
-  const wrong = getComputedStyle(document.getElementById('wrong-colour')).color, text = css.color;
+  const wrong = getComputedStyle(document.getElementById('wrong-colour')).color, text = css.color, background = css.backgroundColor;
   const lit = new Map();
   for (const cell of cells) {
-    const { x, y, w, h, light } = between(cell, now);
-    const box = [x + .5, y + .5, Math.max(.5, w - 1), Math.max(.5, h - 1)];
+    const { x, y, w, h, light = 1 } = between(cell, now);
+    const box = w < 5 || h < 5 ? wholePixels(x, y, w, h) : [x + .5, y + .5, w - 1, h - 1];
     const colour = cell.is === 'lost' ? wrong : cell.is === 'away' ? text : cell.colour;
     pen.globalAlpha = light * { full: 1, pale: .3, away: .16, striped: 1, lost: 1 }[cell.is];
     pen.fillStyle = cell.is === 'striped' || cell.is === 'lost' ? stripes(colour) : colour;
     pen.fillRect(...box);
     pen.globalAlpha = light;
-    if (w > 40 && h > 17) {
-      pen.fillStyle = cell.is === 'full' ? ink(cell.colour) : text;
-      pen.fillText(cell.region, x + 5, y + h / 2, w - 8);
-    }
-    pen.globalAlpha = 1;
-    if (Object.values(marked).includes(cell.region)) lit.set(cell.region, [...(lit.get(cell.region) ?? []), box]);
+    if (w > 28 && h > 15) label(cell, box, cell.is === 'full' ? ink(cell.colour) : text, background);
+    const { id } = cell.region;
+    if (id === marked.picked || id === marked.hovered) lit.set(id, [...(lit.get(id) ?? []), box]);
   }
+  pen.globalAlpha = 1;
+  cells.filter(cell => cell.isEnlarged).forEach(enlarge);
   lit.forEach(boxes => connect(boxes, text));
   if (now - moved < MOVE_MS) redraw();
+}
+
+/** Tiny cells are drawn much faster without antialiasing. */
+const wholePixels = (x, y, w, h) => [Math.round(x), Math.round(y), Math.round(x + w) - Math.round(x), Math.round(y + h) - Math.round(y)];
+
+/** Writes a region's id into its cell, and its traffic and range if they fit. */
+function label({ region, is }, [x, y, w, h], colour, background) {
+  const title = `${w > 120 ? 'Region ' : ''}${region.id}${is === 'full' && rateOf(region) && w > 70 ? ` · ${rateText(rateOf(region))}` : ''}`;
+  const range = w > 90 && h > 38 ? boundTexts(region).map(bound => shortened(bound, Math.floor((w - 10) / 6))) : [];
+  [title, ...range].forEach((line, at) => {
+    // Text is unreadable on stripes.
+    if (is === 'lost' || is === 'striped') {
+      pen.fillStyle = background;
+      pen.fillRect(x + 2, y + 2 + 12 * at, Math.min(w - 4, pen.measureText(line).width + 6), 12);
+    }
+    pen.fillStyle = colour;
+    pen.fillText(line, x + 5, y + 9 + 12 * at, w - 8);
+  });
+}
+
+/** Makes a busy region visible among thousands. */
+function enlarge({ x, y, w, h, colour }) {
+  Object.assign(pen, { fillStyle: colour, strokeStyle: '#000', lineWidth: 1 });
+  pen.beginPath();
+  pen.arc(x + w / 2, y + h / 2, DOT_RADIUS, 0, 2 * Math.PI);
+  pen.fill();
+  pen.stroke();
 }
 
 /** Marks the replicas of a region, and draws a line through them. */
@@ -146,12 +186,13 @@ function stripes(colour) {
 /** Black or white, whichever is easier to read on a colour. */
 function ink(colour) {
   const [red, green, blue] = [1, 3, 5].map(at => parseInt(colour.slice(at, at + 2), 16));
-  return red * .3 + green * .59 + blue * .11 > 140 ? '#000' : '#fff';
+  return red * .3 + green * .59 + blue * .11 > 120 ? '#000' : '#fff';
 }
 
-/** The region at a place of the map, 0 if there is none. */
+/** The region at a place of the map, if there is one. */
 function regionAt({ offsetX, offsetY }) {
   const here = ({ x, y, w, h }) => offsetX >= x && offsetX < x + w && offsetY >= y && offsetY < y + h;
-  return cells.find(here)?.region ?? 0;
+  const isDot = ({ x, y, w, h, isEnlarged }) => isEnlarged && Math.hypot(x + w / 2 - offsetX, y + h / 2 - offsetY) <= DOT_RADIUS;
+  return (cells.find(isDot) ?? cells.find(here))?.region;
 }
 
