@@ -2,6 +2,7 @@
 //!
 //! Invariant: a failed request is in no latency here. Rejections are fast, so an outage would look like an improvement.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus::core::Metric as _;
@@ -14,6 +15,8 @@ pub(super) struct Served {
     gets: Histogram,
     scans: Histogram,
     writes: Histogram,
+    /// The requests that ended without a response.
+    abandoned: AtomicU64,
 }
 
 impl Served {
@@ -23,7 +26,7 @@ impl Served {
             .buckets((-14..=5).map(|power| 2_f64.powi(power)).collect());
         let all = registered(registry, HistogramVec::new(options, &["kind"]));
         let [gets, scans, writes] = ["get", "scan", "write"].map(|kind| all.with_label_values(&[kind]));
-        Self { gets, scans, writes }
+        Self { gets, scans, writes, abandoned: AtomicU64::new(0) }
     }
 
     /// `None` for maintenance, such as GC and lock resolution.
@@ -45,6 +48,23 @@ impl Served {
     }
 }
 
+/// Counts a request as failed if it is dropped before it finishes, as it is when its client times out.
+pub(crate) struct AbandonGuard<'a>(Option<&'a AtomicU64>);
+
+impl AbandonGuard<'_> {
+    pub(crate) fn disarm(&mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for AbandonGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(abandoned) = self.0 {
+            abandoned.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
 /// Counts since the start of the process. None of them decreases.
 pub(crate) struct LoadTotals {
     /// By latency bucket.
@@ -60,15 +80,19 @@ impl Metrics {
         self.served.of(command).is_some()
     }
 
+    pub(crate) fn abandon_guard(&self, command: Command) -> AbandonGuard<'_> {
+        AbandonGuard(self.is_traffic(command).then_some(&self.served.abandoned))
+    }
+
     pub(crate) fn load_totals(&self) -> LoadTotals {
-        let Served { gets, scans, writes } = &self.served;
+        let Served { gets, scans, writes, abandoned } = &self.served;
         let traffic = Command::ALL.iter().filter(|command| self.is_traffic(**command));
         let errors: u64 = traffic.map(|command| self.commands[*command as usize].errors.get()).sum();
         let micros = self.stages.iter().map(|stage| (stage.get_sample_sum() * 1e6) as u64);
         LoadTotals {
             reads: buckets(gets).into_iter().zip(buckets(scans)).map(|(gets, scans)| gets + scans).collect(),
             writes: buckets(writes),
-            failures: errors + self.requests_refused.get(),
+            failures: errors + self.requests_refused.get() + abandoned.load(Ordering::Relaxed),
             stage_micros: stage_names().zip(micros).collect(),
         }
     }

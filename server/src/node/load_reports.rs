@@ -65,6 +65,7 @@ impl LoadReporter {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use proto::kvrpcpb::*;
     use storage::MemEngine;
     use storage::codec::encode_bytes;
@@ -76,7 +77,7 @@ mod tests {
     use crate::service::answers::AnswerMemory;
     use crate::service::raw::RawCommands;
     use crate::stopwatch::Stopwatch;
-    use crate::test_storage::TestStorage;
+    use crate::test_storage::{Hooks, TestStorage};
 
     fn counts(report: &LoadReport) -> [u32; 3] {
         [report.reads.iter().sum(), report.writes.iter().sum(), report.failures]
@@ -104,6 +105,29 @@ mod tests {
         assert_eq!(keys, [(b"a".to_vec(), true), (b"b".to_vec(), false), (c, false), (d, false)]);
         let next = reporter.report();
         assert_eq!((counts(&next), next.samples), ([0; 3], vec![]));
+    }
+
+    struct Stalled;
+
+    #[tonic::async_trait]
+    impl Hooks for Stalled {
+        async fn before_read(&self, _ctx: &Context) -> storage::Result<()> {
+            std::future::pending().await
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_its_client_abandons_is_a_failure() {
+        let metrics = Arc::new(Metrics::new());
+        let storage = TestStorage::new(MemEngine::new()).with_hooks(Arc::new(Stalled));
+        let mut reporter = LoadReporter::new(1, metrics.clone());
+        let room = AnswerMemory::new(1 << 20, &metrics).room(None);
+        let raw = RawCommands::new(storage, Limits::default(), Arc::new(SystemClock), 0, metrics);
+        let txn = raw.transactions();
+        let get = GetRequest { key: "a".into(), version: 9, ..Default::default() };
+        assert!(txn.run(get, &room).now_or_never().is_none());
+        assert!(raw.get(RawGetRequest { key: "a".into(), ..Default::default() }, &room).now_or_never().is_none());
+        assert_eq!(counts(&reporter.report()), [0, 0, 2]);
     }
 
     #[test]

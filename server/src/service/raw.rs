@@ -365,6 +365,7 @@ impl<S: AnyStorage> RawCommands<S> {
         let ctx = ctx.unwrap_or_default();
         async move {
             let mut stopwatch = Stopwatch::start(self.arrived);
+            let mut guard = self.metrics.abandon_guard(name);
             let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
             let is_in_keyspace = matches!(Access::of(&ctx), Access::Keyspace(_));
             let has_decoded_bounds = !name.is_write() && is_in_keyspace;
@@ -385,6 +386,7 @@ impl<S: AnyStorage> RawCommands<S> {
                 },
                 Err(text) => Err(Failure::Text(text)),
             };
+            guard.disarm();
             self.metrics.finish(name, region_id, &stopwatch, result.is_err());
             if let Some(sample) = sample.filter(|_| result.is_ok()) {
                 self.metrics.keys.add(*sample, region_id, name.is_write(), is_in_keyspace);

@@ -214,7 +214,9 @@ impl<S: AnyStorage> TxnCommands<S> {
                 },
             }
         });
+        let mut guard = self.metrics.abandon_guard(C::NAME);
         let answer = stopwatch.time(running).await;
+        guard.disarm();
         self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
         if let Some(sample) = sample.filter(|_| !answer.is_misplaced()) {
             self.metrics.keys.add(*sample, region_id, C::NAME.is_write(), true);
