@@ -248,9 +248,10 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn report_batch_split(&self, request: Request<ReportBatchSplitRequest>) -> Answer<ReportBatchSplitResponse> {
         let ReportBatchSplitRequest { header, regions } = request.into_inner();
-        let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             cluster.report_split(regions.clone())?;
+            // Read after the wait for the turn: the history takes an old time for a clock that was set back.
+            let now_ms = self.0.now_ms();
             self.0.counters.splits.inc_by(self.0.load.lock().add_split(&regions, now_ms));
             Ok(ReportBatchSplitResponse::default())
         })

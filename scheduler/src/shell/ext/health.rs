@@ -40,9 +40,10 @@ impl<E: Engine> Health for HealthService<E> {
     async fn report_load(&self, request: Request<ReportLoadRequest>) -> Answer<ReportHealthResponse> {
         let ReportLoadRequest { header, report, .. } = request.into_inner();
         self.0.check_cluster(header.as_ref())?;
-        let (report, now_ms) = (report.unwrap_or_default(), self.0.now_ms());
+        let report = report.unwrap_or_default();
         let registered = self.0.look_up(|cluster| cluster.stores().get_live(report.store_id).map(drop));
         self.0.reply(registered.map(|()| {
+            let now_ms = self.0.now_ms();
             self.0.load.lock().add_report(&report, now_ms);
             ReportHealthResponse::default()
         }))

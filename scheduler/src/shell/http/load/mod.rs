@@ -56,9 +56,11 @@ impl LoadHistory {
     /// Records a split into `parts`, and returns the number of new bounds: none if the report was resent.
     pub(crate) fn add_split(&mut self, parts: &[Region], now_ms: u64) -> u64 {
         self.advance(now_ms);
+        // A page never requests a closed period again.
+        let at_ms = now_ms.max(self.open_until_ms - FRAME_MS);
         let splits = parts.windows(2).map(|pair| {
             let key = &pair[1].start_key;
-            Split { at_ms: now_ms, key: hex(&key[..key.len().min(KEY_BYTES)]), regions: [pair[0].id, pair[1].id] }
+            Split { at_ms, key: hex(&key[..key.len().min(KEY_BYTES)]), regions: [pair[0].id, pair[1].id] }
         });
         let Some(last) = splits.clone().next_back() else { return 0 };
         if self.splits.iter().any(|known| known.regions == last.regions) {

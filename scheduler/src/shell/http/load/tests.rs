@@ -42,3 +42,11 @@ fn the_history_is_bounded_and_follows_the_clock() {
     history.advance(9_000_000);
     assert!(history.frames.is_empty() && history.regions.is_empty());
 }
+
+#[test]
+fn a_late_split_belongs_to_the_open_frame() {
+    let mut history = LoadHistory::default();
+    history.advance(2 * FRAME_MS);
+    history.add_split(&[1, 2].map(|id| Region { id, ..Region::default() }), 2 * FRAME_MS - 1);
+    assert_eq!(history.splits[0].at_ms, 2 * FRAME_MS);
+}
