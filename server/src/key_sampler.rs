@@ -13,6 +13,8 @@ use bytes::Bytes;
 use proto::extpb::KeySample;
 use storage::codec::encode_bytes;
 
+use crate::metrics::Command;
+
 const CAPACITY: usize = 128;
 /// Longer keys are truncated.
 const KEY_BYTES: usize = 96;
@@ -46,10 +48,11 @@ impl KeySampler {
     }
 
     /// Adds a served request. `is_encoded` says whether its region stores the key in the memcomparable encoding.
-    pub(crate) fn add(&self, candidate: Candidate, region_id: u64, is_write: bool, is_encoded: bool) {
+    pub(crate) fn add(&self, candidate: Candidate, region_id: u64, command: Command, is_encoded: bool) {
         let mut sample = KeySample::default();
         sample.key = if is_encoded { encode_bytes(&candidate.key) } else { candidate.key }.into();
-        (sample.is_truncated, sample.is_write, sample.region_id) = (candidate.is_truncated, is_write, region_id);
+        (sample.is_truncated, sample.region_id) = (candidate.is_truncated, region_id);
+        (sample.is_write, sample.is_scan) = (command.is_write(), command.is_scan());
         let mut by_rank = self.by_rank.lock().unwrap_or_else(PoisonError::into_inner);
         by_rank.insert(candidate.rank, sample);
         if by_rank.len() > CAPACITY
@@ -84,7 +87,7 @@ mod tests {
             for number in 0..100_000 {
                 if let Some(candidate) = sampler.consider(|| Some(key.clone())) {
                     candidates += 1;
-                    sampler.add(*candidate, number, false, false);
+                    sampler.add(*candidate, number, Command::RawGet, false);
                 }
             }
             let samples = sampler.take();

@@ -241,6 +241,9 @@ pub struct KeySample {
     pub is_write: bool,
     #[prost(uint64, tag = "4")]
     pub region_id: u64,
+    /// The key is the start of a range, and need not exist.
+    #[prost(bool, tag = "5")]
+    pub is_scan: bool,
 }
 /// The content of `RaftMessage.extra_ctx`: information about the sending store.
 #[non_exhaustive]

@@ -10,6 +10,13 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
 
 use super::{Command, Metrics, registered, stage_names};
 
+impl Command {
+    /// Whether it reads a range of an application's data.
+    pub(crate) fn is_scan(self) -> bool {
+        matches!(self, Self::RawScan | Self::RawBatchScan | Self::KvScan | Self::Coprocessor)
+    }
+}
+
 /// One histogram for each kind of request that carries an application's data.
 pub(super) struct Served {
     gets: Histogram,
@@ -34,7 +41,7 @@ impl Served {
         use Command::*;
         match command {
             RawGet | RawBatchGet | RawGetKeyTtl | KvGet | KvBatchGet => Some(&self.gets),
-            RawScan | RawBatchScan | KvScan | Coprocessor => Some(&self.scans),
+            _ if command.is_scan() => Some(&self.scans),
             RawPut | RawBatchPut | RawDelete | RawBatchDelete | RawCompareAndSwap => Some(&self.writes),
             KvPessimisticLock | KvPrewrite | KvCommit => Some(&self.writes),
             _ => None,

@@ -103,6 +103,7 @@ mod tests {
         keys.sort();
         let (c, d) = (encode_bytes(b"c"), encode_bytes(b"d"));
         assert_eq!(keys, [(b"a".to_vec(), true), (b"b".to_vec(), false), (c, false), (d, false)]);
+        assert!(report.samples.iter().all(|sample| sample.is_scan == matches!(sample.key[0], b'b' | b'd')));
         let next = reporter.report();
         assert_eq!((counts(&next), next.samples), ([0; 3], vec![]));
     }

@@ -389,7 +389,7 @@ impl<S: AnyStorage> RawCommands<S> {
             guard.disarm();
             self.metrics.finish(name, region_id, &stopwatch, result.is_err());
             if let Some(sample) = sample.filter(|_| result.is_ok()) {
-                self.metrics.keys.add(*sample, region_id, name.is_write(), is_in_keyspace);
+                self.metrics.keys.add(*sample, region_id, name, is_in_keyspace);
             }
             result
         }

@@ -219,7 +219,7 @@ impl<S: AnyStorage> TxnCommands<S> {
         guard.disarm();
         self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
         if let Some(sample) = sample.filter(|_| !answer.is_misplaced()) {
-            self.metrics.keys.add(*sample, region_id, C::NAME.is_write(), true);
+            self.metrics.keys.add(*sample, region_id, C::NAME, true);
         }
         answer
     }

@@ -21,8 +21,8 @@ const BUCKETS: usize = 21;
 
 /// Reads and writes per second.
 pub(super) type Rates = [f32; 2];
-/// A key in hexadecimal, and whether it is truncated.
-type Key = (String, bool);
+/// A key in hexadecimal, whether it is truncated, and whether it is the start of a scan.
+type Key = (String, bool, bool);
 
 #[derive(Serialize)]
 pub(super) struct Frame {
@@ -120,7 +120,7 @@ impl OpenFrame {
         store.samples.extend(samples.iter().map(|sample| {
             let start = &sample.key[..sample.key.len().min(KEY_BYTES)];
             Sample {
-                key: (hex(start), sample.is_truncated || sample.key.len() > KEY_BYTES),
+                key: (hex(start), sample.is_truncated || sample.key.len() > KEY_BYTES, sample.is_scan),
                 region_id: sample.region_id,
                 requests: if sample.is_write { [0.0, weight] } else { [weight, 0.0] },
             }

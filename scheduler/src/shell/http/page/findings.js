@@ -43,7 +43,8 @@ function findings(frame) {
   const [hot] = hotKeys(frame), ascending = ascendingKey(), found = [];
   if (hot) {
     const kind = hot.reads > hot.writes ? 'reads' : 'writes', share = `${percent(hot[kind] / frame.total[kind])} of the ${kind}`;
-    found.push(hot.isTruncated ? ['Hot prefix', `Keys that start with ${text(hot)} take ${share}.`]
+    found.push(hot.isScan ? ['Hot range', `Scans from ${text(hot)} take ${share}.`]
+      : hot.isTruncated ? ['Hot prefix', `Keys that start with ${text(hot)} take ${share}.`]
       : ['Hot key', `${text(hot)} takes ${share}, in ${where(hot)}. A split cannot divide one key.`]);
   }
   if (ascending) found.push(['Ascending keys', `Writes have reached ${text(ascending)}, in ${where(ascending)}. After a split, one region still takes them all.`]);

@@ -28,7 +28,7 @@ async function updateLoad(url, now) {
   load.until = update?.until_ms ?? closed;
   load.regions = update?.regions ?? {};
   const isKept = ms => ms > load.until - HISTORY_MS && ms <= since;
-  const unpack = ([[key, isTruncated], [reads, writes]]) => ({ key, isTruncated, reads, writes });
+  const unpack = ([[key, isTruncated, isScan], [reads, writes]]) => ({ key, isTruncated, isScan, reads, writes });
   const frames = (update?.frames ?? []).map(frame => ({ ...frame, keys: frame.keys.map(unpack) }));
   load.frames = [...load.frames.filter(frame => isKept(frame.until_ms)), ...frames];
   load.splits = [...load.splits.filter(split => isKept(split.at_ms)), ...update?.splits ?? []].slice(-MAX_SPLITS);

@@ -47,6 +47,18 @@ async fn a_hot_key_is_a_named_line_and_even_traffic_is_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: make test-all PARTS=browser"]
+async fn the_start_of_repeated_scans_is_not_called_a_hot_key() {
+    let scheduler = with_reports().await;
+    let mut scans = writes(2, 1, ["cart:".into()]);
+    scans.reads = std::mem::take(&mut scans.writes);
+    (scans.samples[0].is_write, scans.samples[0].is_scan) = (false, true);
+    frame(&scheduler, [scans]).await;
+    let Some(browser) = &mut open(&scheduler, "") else { return };
+    browser.expect_text("#findings", "Hot range Scans from \"cart:\" take 100% of the reads");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn ascending_keys_are_a_rising_line_with_its_split() {
     let scheduler = with_reports().await;
     for round in 0..40 {
