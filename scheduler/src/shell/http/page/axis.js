@@ -35,6 +35,6 @@ function keyAxis(frames, regions) {
     const row = rows[rowOf(bound)];
     return row && bound ? row.start + height * countWhile(row.keys, key => key < bound) / row.keys.length : 0;
   };
-  return { rows, height, rowOf, shareOf, truncated };
+  return { rows, height, rowOf, shareOf, truncated, hotRows: [...hot].map(key => rows[rowOf(key)]) };
 }
 

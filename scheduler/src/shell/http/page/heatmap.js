@@ -44,9 +44,10 @@ function showHeatmap() {
 
 /** The labels are elements, so that keys can be selected and copied. */
 function labelHeatmap(bands, splits, width, height) {
-  const { rows, height: rowHeight } = heatmap.axis;
+  const { rows, hotRows, height: rowHeight } = heatmap.axis;
   const at = (share, properties, text) => el('span', { ...properties, style: `bottom: ${100 * share}%; ${properties.style ?? ''}` }, text);
-  const hot = withoutOverlaps(rows.filter(row => row.isHot), (a, b) => Math.abs(a.start - b.start) * height < LABEL_PX);
+  // The most recent hot key comes first, and so keeps its label.
+  const hot = withoutOverlaps(hotRows, (a, b) => Math.abs(a.start - b.start) * height < LABEL_PX);
   const others = rows.filter(row => !row.isHot && row.keys[0]);
   const labelled = withoutOverlaps([...hot, ...others], (a, b) => !b.isHot && Math.abs(a.start - b.start) * height < 1.5 * LABEL_PX);
   fill('heat-keys', ...labelled.map(row => {

@@ -59,6 +59,18 @@ async fn the_start_of_repeated_scans_is_not_called_a_hot_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium: make test-all PARTS=browser"]
+async fn an_earlier_hot_key_does_not_hide_the_label_of_the_current_one() {
+    let scheduler = with_reports().await;
+    frame(&scheduler, [writes(2, 1, (0..80).map(|number| format!("k{number:02}")))]).await;
+    for key in ["a-earlier", "b-current"] {
+        frame(&scheduler, [writes(2, 1, [key.into()])]).await;
+    }
+    let Some(browser) = &mut open(&scheduler, "") else { return };
+    browser.expect_text("#heat-keys .hot", "b-current");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium: make test-all PARTS=browser"]
 async fn ascending_keys_are_a_rising_line_with_its_split() {
     let scheduler = with_reports().await;
     for round in 0..40 {
