@@ -234,8 +234,12 @@ test-clients: setup-cluster+etcd-client ## run the official Go, Java, Python and
 	@bash scripts/test-clients.sh $(CHECKS)
 
 .PHONY: test-dist
-test-dist: setup-dist-test dist ## build the packages, and run clusters from them and with the commands of the container files (TINYKV_PROGRAMS=dir)
+test-dist: setup-dist-test dist ## build the packages, check their contents, and run a cluster from them (TINYKV_PROGRAMS=dir)
 	@bash scripts/test-dist.sh
+
+.PHONY: test-deployments
+test-deployments: ## as root: run the image, the Debian package and the manifests under Docker, systemd and Kubernetes (ONLY=systemd,kubernetes/backup TINYKV_PROGRAMS=dir)
+	@exec bash scripts/test-deployments.sh
 
 .PHONY: sim
 sim: setup-rust ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)

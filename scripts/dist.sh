@@ -2,6 +2,7 @@
 # `make dist`: writes a tarball, a Debian package and their checksums into target/dist.
 #
 # The same commit and the same programs give the same bytes: order, owners and times are fixed.
+# With --for-tests it writes no tarball, and does not compress the package, which is slow for development programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -9,6 +10,12 @@ source scripts/lib.sh
 
 export PATH="$HOME/.cargo/bin:$PATH" LC_ALL=C
 umask 022
+
+case ${1:-} in
+  '') compression=xz ;;
+  --for-tests) compression=none ;;
+  *) die "usage: $0 [--for-tests]" ;;
+esac
 
 write_tarball() {
   local name
@@ -62,7 +69,7 @@ write_debian_package() {
   find "$root/etc" -type f -printf '/etc/%P\n' | sort >"$root/DEBIAN/conffiles"
   (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
   find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
-  dpkg-deb --root-owner-group -Zxz --build "$root" "$work/dist/tinykv_${version}_$architecture.deb" >/dev/null
+  dpkg-deb --root-owner-group "-Z$compression" --build "$root" "$work/dist/tinykv_${version}_$architecture.deb" >/dev/null
 }
 
 if [[ -n $(current_commit) ]]; then
@@ -81,8 +88,10 @@ work=$(mktemp -d "$target/dist.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 mkdir "$work/dist"
 
-say "writing the tarball"
-write_tarball
+if [[ $compression != none ]]; then
+  say "writing the tarball"
+  write_tarball
+fi
 say "writing the Debian package"
 write_debian_package
 (cd "$work/dist" && sha256sum tinykv* >SHA256SUMS)

@@ -80,6 +80,13 @@ linters_folder() {
   echo "${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/linters-${digest:0:16}"
 }
 
+# Where scripts/setup.sh installs the engines of the deployment tests. The name changes with their recipe.
+engines_folder() {
+  local digest
+  digest=$(sha256sum <deploy/test/install.sh)
+  echo "${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/engines-${digest:0:16}"
+}
+
 # Ends the script if the target folder holds what another copy of the tree has built. cargo tells the crates of two copies apart by their
 # place in the tree alone, so in a shared folder it takes one copy's builds for the other's, without a word.
 claim_target_folder() {

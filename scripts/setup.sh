@@ -21,7 +21,8 @@
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
-#   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
+#   dist-test   lintian, systemd-analyze and zsh, which check the packages
+#   deployments for root: debootstrap, and with it and conda the engines that deploy/test/install.sh lists
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
 #   python      Python 3, for solutions in Python and the tests that run them
@@ -152,8 +153,16 @@ missing_packages() {
         if ! has systemd-analyze; then echo systemd; fi
         if [[ ! -x /bin/kill ]]; then echo procps; fi # for the units' ExecReload
         if ! has zsh; then echo zsh; fi
-        if ! has curl; then echo curl; fi
-        if ! /usr/bin/python3 -c 'import yaml' 2>/dev/null; then echo python3-yaml; fi
+        ;;
+      deployments)
+        is_root || die "the deployment tests create namespaces and cgroups, which requires root; run them as root"
+        [[ -n $(conda_client) || -e $(engines_folder)/complete ]] ||
+          die "the deployment tests take Kubernetes from conda-forge; install micromamba: https://mamba.readthedocs.io"
+        if ! has debootstrap; then echo debootstrap; fi
+        if [[ ! -e /usr/share/keyrings/debian-archive-keyring.gpg ]]; then echo debian-archive-keyring; fi
+        if ! has dpkg-scanpackages; then echo dpkg-dev; fi
+        if ! has mount; then echo mount; fi
+        if ! has python3; then echo python3; fi
         ;;
       chaos)
         if ((EUID == 0)) && ! has mkfs.ext4; then echo e2fsprogs; fi
@@ -172,7 +181,7 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test deployments chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }
@@ -294,6 +303,11 @@ if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
 if [[ " $* " == *" go "* ]] && ! has_go; then install_go; fi
 if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
+if [[ " $* " == *" deployments "* ]]; then
+  # shellcheck source=/dev/null # a handout lacks it
+  source deploy/test/install.sh
+  install_engines
+fi
 if [[ " $*" == *" lint-"* ]]; then
   # shellcheck source=scripts/linters/install.sh
   source scripts/linters/install.sh

@@ -31,7 +31,7 @@ check_tarball() {
     done
   done
   [[ -s $scratch/tarball/share/man/man1/tinykv-ctl-store-list.1 ]] || die "the tarball lacks the man pages of subcommands"
-  for file in lib/systemd/system/tinykv-backup.{service,timer} share/tinykv/backup.env; do
+  for file in lib/systemd/system/tinykv-backup{.service,.timer,-retry.timer} share/tinykv/backup.env; do
     [[ -s $scratch/tarball/$file ]] || die "the tarball lacks $file"
   done
   for file in 'librocksdb-sys .*: rocksdb/LICENSE.leveldb' 'ring .*: LICENSE' 'tokio .*: LICENSE'; do
@@ -144,8 +144,6 @@ say "make install and make uninstall"
 check_make_install
 say "reproducibility"
 check_reproducibility
-say "the commands of the systemd units, the Compose file and the Kubernetes manifests"
-PATH=$scratch/tarball/bin:$PATH /usr/bin/python3 -B deploy/test/deployments.py "$scratch/deb"
 say "tinykv up"
 check_tinykv_up
 say "the packages work"

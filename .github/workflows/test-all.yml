@@ -24,7 +24,8 @@ jobs:
 
   part:
     needs: parts
-    runs-on: ubuntu-24.04
+    # The programs of the deployment tests must run with Debian 12's C library.
+    runs-on: ${{ matrix.part == 'deployments' && 'ubuntu-22.04' || 'ubuntu-24.04' }}
     timeout-minutes: 360
     strategy:
       fail-fast: false
@@ -35,6 +36,7 @@ jobs:
         with:
           fetch-depth: 0 # The API check compiles the released commits.
       - uses: actions/cache/restore@v4
+        if: matrix.part != 'deployments'
         with:
           path: |
             ~/.cache/tinykv
@@ -43,4 +45,8 @@ jobs:
           restore-keys: rocksdb-${{ runner.os }}-
       # Ubuntu keeps users from making the namespaces in which submissions are graded.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+        if: matrix.part != 'deployments'
       - run: make test-all PARTS=${{ matrix.part }}
+        if: matrix.part != 'deployments'
+      - run: sudo --preserve-env env "HOME=$HOME" "PATH=$PATH" make test-all PARTS=deployments
+        if: matrix.part == 'deployments'

@@ -1,6 +1,6 @@
 # One scheduler and three stores on one machine, without TLS. docs/operate/containers.md explains how to connect.
 #
-# Each store has its own port, which is the same inside and outside its container: clients connect to the advertised address.
+# Each store has its own ports, the same inside and outside its container: clients connect to the advertised addresses.
 name: tinykv
 
 x-process: &process
@@ -13,18 +13,22 @@ x-process: &process
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  ulimits:
-    nofile: 65536
+  logging:
+    driver: json-file
+    options: {max-size: 20m, max-file: "5"}
 
 x-store: &store
   <<: *process
   depends_on:
     scheduler:
       condition: service_healthy
-  healthcheck:
-    test: [CMD, curl, --fail, --silent, --show-error, "http://localhost:20180/ready"]
-    interval: 2s
-    start_period: 60s
+  # The store sizes its caches and quotas to this limit.
+  mem_limit: ${TINYKV_STORE_MEMORY:-1g}
+
+x-healthcheck: &healthcheck
+  interval: 2s
+  # A replaced store is ready only once the regions are repaired.
+  start_period: 10m
 
 services:
   scheduler:
@@ -39,9 +43,8 @@ services:
     ports: ["127.0.0.1:2379:2379"]
     volumes: ["scheduler:/var/lib/tinykv"]
     healthcheck:
+      <<: *healthcheck
       test: [CMD, curl, --fail, --silent, --show-error, "http://localhost:2379/ready"]
-      interval: 2s
-      start_period: 60s
 
   store1:
     <<: *store
@@ -54,8 +57,11 @@ services:
       - --data-dir=/var/lib/tinykv/store
       - --log-format=json
       - --open-network
-    ports: ["127.0.0.1:20160:20160"]
+    ports: ["127.0.0.1:20160:20160", "127.0.0.1:20180:20180"]
     volumes: ["store1:/var/lib/tinykv"]
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, curl, --fail, --silent, --show-error, "http://localhost:20180/ready"]
 
   store2:
     <<: *store
@@ -63,13 +69,16 @@ services:
       - tinykv-server
       - --addr=0.0.0.0:20161
       - --advertise-addr=store2:20161
-      - --status-addr=0.0.0.0:20180
+      - --status-addr=0.0.0.0:20181
       - --scheduler=scheduler:2379
       - --data-dir=/var/lib/tinykv/store
       - --log-format=json
       - --open-network
-    ports: ["127.0.0.1:20161:20161"]
+    ports: ["127.0.0.1:20161:20161", "127.0.0.1:20181:20181"]
     volumes: ["store2:/var/lib/tinykv"]
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, curl, --fail, --silent, --show-error, "http://localhost:20181/ready"]
 
   store3:
     <<: *store
@@ -77,13 +86,16 @@ services:
       - tinykv-server
       - --addr=0.0.0.0:20162
       - --advertise-addr=store3:20162
-      - --status-addr=0.0.0.0:20180
+      - --status-addr=0.0.0.0:20182
       - --scheduler=scheduler:2379
       - --data-dir=/var/lib/tinykv/store
       - --log-format=json
       - --open-network
-    ports: ["127.0.0.1:20162:20162"]
+    ports: ["127.0.0.1:20162:20162", "127.0.0.1:20182:20182"]
     volumes: ["store3:/var/lib/tinykv"]
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, curl, --fail, --silent, --show-error, "http://localhost:20182/ready"]
 
 volumes:
   scheduler:

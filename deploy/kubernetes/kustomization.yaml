@@ -1,6 +1,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
+  - budgets.yaml
   - network-policy.yaml
   - scheduler.yaml
   - store.yaml

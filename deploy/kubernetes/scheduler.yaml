@@ -1,4 +1,4 @@
-# Three schedulers. To run five, change replicas, and SCHEDULERS here and in store.yaml.
+# Three schedulers. To run five, change replicas, and the list of their addresses in every manifest.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,18 +13,6 @@ spec:
   selector: *labels
   ports:
     - {name: grpc, port: 2379}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: tinykv-scheduler
-  labels: &labels
-    app.kubernetes.io/name: tinykv
-    app.kubernetes.io/component: scheduler
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: *labels
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -76,29 +64,15 @@ spec:
             - name: SCHEDULERS
               value: tinykv-scheduler-0.$(DOMAIN):2379,tinykv-scheduler-1.$(DOMAIN):2379,tinykv-scheduler-2.$(DOMAIN):2379
           command:
-            - sh
-            - -ec
-            # Pod 0 creates the cluster, unless the others already have one: then it has only lost its volume.
-            # Its directory holds a cluster only once it is marked as ready: a first start may have been interrupted.
-            # The marker records that it has seen a cluster, in case it restarts while the others are down.
-            # Unlike /health, /status does not respond while a scheduler still waits to join.
-            - |
-              join=--join=$(SCHEDULERS)
-              label=/var/lib/tinykv/scheduler/scheduler.toml
-              marker=/var/lib/tinykv/cluster-exists
-              if [ $(POD) = tinykv-scheduler-0 ] && [ ! -e $marker ] && ! grep -qsx 'state = "ready"' $label; then
-                join=
-                for scheduler in `echo $(SCHEDULERS) | tr , " "`; do
-                  if curl --silent --max-time 3 --output /dev/null "http://$scheduler/status"; then
-                    touch $marker
-                    sync $marker /var/lib/tinykv
-                    join=--join=$(SCHEDULERS)
-                    break
-                  fi
-                done
-              fi
-              exec tinykv-scheduler --name=$(POD) --addr=0.0.0.0:2379 --advertise-addr=$(POD).$(DOMAIN):2379 \
-                --data-dir=/var/lib/tinykv/scheduler --log-format=json --open-network $join
+            - tinykv-scheduler
+            - --name=$(POD)
+            - --addr=0.0.0.0:2379
+            - --advertise-addr=$(POD).$(DOMAIN):2379
+            # Pod 0 creates the cluster, but only after all others have responded that they are empty.
+            - --initial-schedulers=$(SCHEDULERS)
+            - --data-dir=/var/lib/tinykv/scheduler
+            - --log-format=json
+            - --open-network
           ports:
             - {name: grpc, containerPort: 2379}
           # Recovery after a crash can take minutes on a slow disk.
@@ -115,7 +89,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           resources:
-            requests: {cpu: 250m, memory: 256Mi}
+            requests: {cpu: 100m, memory: 256Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

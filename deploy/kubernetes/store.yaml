@@ -15,18 +15,6 @@ spec:
     - {name: grpc, port: 20160}
     - {name: status, port: 20180}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: tinykv-store
-  labels: &labels
-    app.kubernetes.io/name: tinykv
-    app.kubernetes.io/component: store
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: *labels
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -105,7 +93,10 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           resources:
-            requests: {cpu: "1", memory: 1Gi}
+            # These fit a laptop. For production, request a CPU or more, and as much memory as the limit.
+            requests: {cpu: 150m, memory: 512Mi}
+            # The store sizes its caches and quotas to this limit.
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

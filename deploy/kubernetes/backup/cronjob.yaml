@@ -63,7 +63,7 @@ spec:
                 - --rate-limit=20MB
                 - --json
               resources:
-                requests: {cpu: 500m, memory: 512Mi}
+                requests: {cpu: 100m, memory: 512Mi}
               securityContext:
                 allowPrivilegeEscalation: false
                 # This also makes a directory without a volume fail as the destination, instead of vanishing with the pod.
