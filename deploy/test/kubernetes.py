@@ -59,14 +59,26 @@ def cluster_id(scheduler: str) -> int:
     return int(members["header"]["cluster_id"])
 
 
+def prepare_interrupted_start() -> Path:
+    """Reserves a volume for scheduler 0 as an interrupted first start leaves it. Returns the directory's label."""
+    label = Path("/var/lib/volumes/0/scheduler/scheduler.toml")
+    label.parent.mkdir()
+    label.write_text('kind = "tinykv-scheduler"\nformat = 1\nstate = "creating"\ncluster-id = ""\n')
+    run(f"chown -R 10001:10001 {label.parent}")
+    run("kubectl patch pv local-0 --patch 'spec: {claimRef: {namespace: tinykv, name: data-tinykv-scheduler-0}}'")
+    return label
+
+
 def first_start() -> None:
     node.start_all()
+    label = prepare_interrupted_start()
     os.environ["TINYKV_SCHEDULER"] = ",".join(SCHEDULERS)
     create_namespace, rest = manual(PAGE, "create namespace").split("\n", 1)
     run(create_namespace)
     run("kubectl label namespace tinykv pod-security.kubernetes.io/enforce=restricted")
     run(rest)
     wait_for_redundancy()
+    assert 'state = "ready"' in label.read_text()
 
 
 def settings(_: Writer) -> None:
