@@ -9,6 +9,8 @@ use raftstore::membership::conf_state;
 use scheduler::ext::health::ReportMark;
 
 use crate::sim::driver::{Broken, Simulation};
+use crate::sim::store::SimStore;
+use crate::view::DurableEntry;
 
 /// The lag of a current voter, plus the time for which a report counts, with a margin for slow ticks.
 const BOUND_SECONDS: usize = 10;
@@ -35,9 +37,8 @@ impl StopCheck {
                 let host =
                     |voter: u64| region.peers.iter().find(|peer| peer.id == voter).map_or(0, |peer| peer.store_id);
                 let counts = |voter: &&u64| {
-                    let runs =
-                        sim.stores.get(&host(**voter)).is_some_and(|it| it.id != stopped && it.running.is_some());
-                    runs && sim.view.region(region.id).any(|peer| peer.peer == **voter && peer.last >= index)
+                    let store = sim.stores.get(&host(**voter)).filter(|it| it.id != stopped && it.running.is_some());
+                    store.is_some_and(|store| has_entry(sim, store, region.id, **voter, index))
                 };
                 let configuration = conf_state(region);
                 let needs_it = |voters: &Vec<u64>| {
@@ -55,5 +56,15 @@ impl StopCheck {
             }
         }
         Ok(())
+    }
+}
+
+/// A store that has just started has no replicas in the view until it polls them, so its disk decides.
+fn has_entry(sim: &Simulation, store: &SimStore, region: u64, peer: u64, index: u64) -> bool {
+    match sim.view.region(region).find(|it| it.peer == peer) {
+        Some(replica) => replica.last >= index,
+        None => {
+            matches!(store.durable().entry(region, peer, index.max(1)), DurableEntry::Compacted | DurableEntry::Term(_))
+        }
     }
 }
