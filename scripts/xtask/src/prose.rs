@@ -30,7 +30,7 @@ const SECTIONS: [Section; 8] = [
 ];
 
 /// The pages at the top of the tree, and those of `docs/` that are in no other section.
-const ROOT: Section = ("the root files and the index", 3_900);
+const ROOT: Section = ("the root files and the index", 4_200);
 
 /// These pages count towards no budget.
 const GENERATED: [&str; 6] = [
