@@ -21,7 +21,7 @@
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
-#   dist-test   lintian, systemd-analyze and zsh, which check the packages
+#   dist-test   lintian, systemd-analyze, zsh and Python 3, which check the packages
 #   deployments for root: debootstrap, and with it and conda the engines that deploy/test/install.sh lists
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
@@ -153,6 +153,7 @@ missing_packages() {
         if ! has systemd-analyze; then echo systemd; fi
         if [[ ! -x /bin/kill ]]; then echo procps; fi # for the units' ExecReload
         if ! has zsh; then echo zsh; fi
+        if [[ ! -x /usr/bin/python3 ]]; then echo python3; fi # for the solution that the packaged tester runs
         ;;
       deployments)
         is_root || die "the deployment tests create namespaces and cgroups, which requires root; run them as root"
