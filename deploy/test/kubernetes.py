@@ -223,7 +223,10 @@ def backup(writer: Writer) -> None:
     for step in ("--from-file=backup.key", "--from-env-file", "create job"):
         run(manual(page, step))
     assert [(it["scope"], it["kind"]) for it in control("status")["backups"]["list"]] == [("cluster", "scheduled")]
-    assert get("cronjob/tinykv-backup")["spec"]["concurrencyPolicy"] == "Forbid"
+    cron = get("cronjob/tinykv-backup")["spec"]
+    assert cron["concurrencyPolicy"] == "Forbid"
+    # No Service or disruption budget may select the pod.
+    assert cron["jobTemplate"]["spec"]["template"]["metadata"]["labels"]["app.kubernetes.io/component"] == "backup"
 
     # Only a run that the schedule starts can contain these writes.
     run(f"{KUBECTL} delete job first-backup")
