@@ -197,15 +197,7 @@ impl Faulty {
             .report_store(StoreReport { store_id, format, unheard_stores, unsplittable_regions, ..Default::default() })
             .unwrap();
         cluster.report_replicas(replicas).unwrap();
-        cluster
-            .report_health(StoreHealth {
-                store_id,
-                serving_regions,
-                read_only_regions,
-                disk: disk.into(),
-                ..Default::default()
-            })
-            .unwrap();
+        cluster.report_health(StoreHealth { store_id, serving_regions, read_only_regions, disk: disk.into() }).unwrap();
     }
 
     fn heartbeat(&mut self, store_id: u64) {
