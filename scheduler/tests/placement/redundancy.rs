@@ -2,14 +2,14 @@
 
 use proto::featurepb::StoreReport;
 use proto::healthpb::StoreHealth;
-use proto::metapb::PeerRole;
+use proto::metapb::{PeerRole, Store};
 use proto::pdpb::StoreStats;
 use scheduler::ext::health::{Kind, ReportMark, Subject};
 use scheduler::state::OperatorKind;
 
 use crate::faulty::Fault::*;
 use crate::faulty::Faulty;
-use crate::obedient::Park;
+use crate::obedient::{Park, store};
 
 /// Asks as the scheduler's service does, which waits for the next reports.
 fn obstacle(world: &mut Faulty, stores: &[u64]) -> Option<String> {
@@ -193,4 +193,20 @@ fn the_voters_that_a_move_is_about_to_leave_need_a_quorum_too() {
     assert_eq!(park.cluster.regions().get(1).unwrap().meta.peers[3].role(), PeerRole::Learner);
     let can_stop = |stores| park.cluster.stop_obstacle(stores, ReportMark::default()).unwrap().is_none();
     assert_eq!([&[][..], &[3, 4], &[1, 4]].map(can_stop), [true, true, false]);
+}
+
+#[test]
+fn a_restarted_store_counts_only_after_its_heartbeat() {
+    let mut world = Faulty::new(3, 1, false, &[]);
+    world.run(2);
+    let (cluster, now_ms) = (&mut world.park.cluster, world.park.now_ms);
+    for (incarnation, has_heartbeat, counts) in
+        [(7, true, true), (8, false, true), (90, false, false), (90, true, true)]
+    {
+        cluster.start_store(&Store { incarnation, ..store(3) }, now_ms).unwrap();
+        if has_heartbeat {
+            cluster.store_heartbeat(StoreStats { store_id: 3, incarnation, ..Default::default() }, now_ms).unwrap();
+        }
+        assert_eq!(cluster.stop_obstacle(&[2], ReportMark::default()).unwrap().is_none(), counts);
+    }
 }

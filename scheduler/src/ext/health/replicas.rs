@@ -60,6 +60,11 @@ pub(super) enum Evidence<'a> {
     Heartbeat,
 }
 
+/// A start draws a random incarnation, and registers the next one after a heartbeat. 0 means unknown.
+fn is_same_start(heartbeat_incarnation: u64, store: &StoreInfo) -> bool {
+    heartbeat_incarnation == 0 || store.meta.incarnation.abs_diff(heartbeat_incarnation) <= 1
+}
+
 fn lists(report: &ReplicaReport, store_id: u64, region: &RegionInfo) -> bool {
     report.current.get(&store_id).is_some_and(|regions| regions.ids.binary_search(&region.id()).is_ok())
 }
@@ -127,9 +132,12 @@ impl<E: Engine> Cluster<E> {
         let id = store.meta.id;
         let latest = self.ext.monitor.replicas.of(id).next();
         let is_overdue = |mark| latest.map_or_else(|| self.sends_replica_reports(id), |it| it.mark <= mark);
+        // A start may find corrupted replicas, which only a heartbeat names, and which the leaders still list.
+        let has_heartbeat = store.stats.as_ref().is_some_and(|stats| is_same_start(stats.incarnation, store));
         Some(match store {
             _ if store.is_tombstone() => "was removed",
             _ if !self.is_reporting(id) || since.is_some_and(is_overdue) => "does not report",
+            _ if since.is_some() && !has_heartbeat => "has sent no heartbeat yet",
             _ if self.disk_condition(id) == DiskCondition::Hung => "has a hung disk",
             _ if latest.map_or_else(|| is_full(store), |it| it.report.lacks_space) => "has no disk space",
             _ => return None,

@@ -178,7 +178,8 @@ impl SimScheduler {
     /// Registers a store that has started.
     pub fn register(&self, store_id: u64, incarnation: u64, now_ms: u64) {
         let mut state = lock(&self.state);
-        state.starts.insert(store_id, incarnation);
+        // As in the server, consecutive numbers would belong to one start.
+        state.starts.insert(store_id, incarnation << 16);
         #[cfg(not(core_only))]
         state.ext.forget_heartbeats(store_id);
         if !state.is_down {
