@@ -55,6 +55,10 @@ def check_json_log(log: str) -> None:
     assert [json.loads(line) for line in log.splitlines()], "the log is empty"
 
 
+def recorded_backups() -> list[tuple[str, str]]:
+    return [(it["scope"], it["kind"]) for it in control("status")["backups"]["list"]]
+
+
 def check_contents(expected: dict[str, str], flags: str = "") -> None:
     assert expected, "no write was acknowledged"
     lines = run(f"tinykv {flags} scan --prefix key/ --limit 1000000 --json").splitlines()

@@ -32,12 +32,21 @@ def settings(_: Writer) -> None:
         assert "max-size" in inspect(service)["HostConfig"]["LogConfig"]["Config"]
 
 
-def rolling_restart(_: Writer) -> None:
+def restart(service: str) -> None:
+    run(f"{COMPOSE} stop {service}")
+    assert inspect(service)["State"]["ExitCode"] == 0, service
+    run(f"{COMPOSE} up --wait")
+
+
+def rolling_restart(writer: Writer) -> None:
     for store in STORES:
         run(f"tinykv-ctl store can-stop {store_id(store)} --wait 2m")
-        run(f"{COMPOSE} stop {store}")
-        assert inspect(store)["State"]["ExitCode"] == 0
-        run(f"{COMPOSE} up --wait")
+        restart(store)
+    with writer.outage():
+        restart("scheduler")
+    # A container keeps its log, so this covers the shutdown and the second start.
+    for service in ("scheduler", *STORES):
+        check_json_log(run(f"docker logs tinykv-{service}-1 2>&1"))
 
 
 def crash(_: Writer) -> None:

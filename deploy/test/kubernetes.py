@@ -15,6 +15,7 @@ from cluster import (
     check_status_addresses,
     control,
     incomplete_regions,
+    recorded_backups,
     store_id,
 )
 from commands import attempt, manual, replaced, retry, run, start, stays_true, stop, wait_until
@@ -139,11 +140,17 @@ def drain_during_repair(writer: Writer) -> None:
 
 def replace_scheduler(_: Writer) -> None:
     before = {it["id"] for it in control("scheduler member list")}
-    run(manual(PAGE, "data-tinykv-scheduler-0"))
+    uid = get("pod/tinykv-scheduler-0")["metadata"]["uid"]
+    # The open file outlives the pod. containerd prefixes each line with three fields.
+    with max(Path("/var/log/pods").glob(f"*_{uid}/scheduler/*.log")).open() as log:
+        run(manual(PAGE, "data-tinykv-scheduler-0"))
+        check_json_log("".join(line.split(" ", 3)[3] for line in log))
     wait_until("the scheduler is ready", lambda: is_ready("tinykv-scheduler-0"))
     wait_for_redundancy()
     after = {it["id"] for it in control("scheduler member list")}
     assert len(after) == 3 and len(after - before) == 1, (before, after)
+    for number in range(3):
+        check_json_log(run(f"{KUBECTL} logs tinykv-scheduler-{number}"))
 
 
 def dns_outage(_: Writer) -> None:
@@ -206,6 +213,20 @@ def full_restart(writer: Writer) -> None:
         wait_for_redundancy()
 
 
+def check_backup_history(job: Any) -> None:
+    """More reruns than the job keeps nights must not displace the first backup. One pod runs them all."""
+    [container] = job["template"]["spec"]["containers"]
+    container["command"] = ["bash", "-ec", 'for _ in {1..21}; do "$@"; done', "bash", *container["command"]]
+    job["backoffLimit"] = 0
+    manifest = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "reruns"}, "spec": job}
+    run(f"{KUBECTL} create --filename -", stdin=json.dumps(manifest))
+    wait_until("the reruns end", lambda: get("job/reruns")["status"].keys() & {"succeeded", "failed"})
+    assert get("job/reruns")["status"].get("succeeded"), run(f"{KUBECTL} logs job/reruns")
+    run(f"{KUBECTL} delete job reruns")
+    verified = json.loads(run("tinykv backup $BACKUP_DESTINATION --verify --json --key-file backup.key"))["verified"]
+    assert len(verified) > 1 and verified[0]["location"].endswith("chain-000001"), verified
+
+
 def backup(writer: Writer) -> None:
     page = "operate/scheduled-backups"
     secret = secrets.token_hex()
@@ -222,7 +243,7 @@ def backup(writer: Writer) -> None:
     retry("curl --silent $AWS_ENDPOINT_URL")
     for step in ("--from-file=backup.key", "--from-env-file", "create job"):
         run(manual(page, step))
-    assert [(it["scope"], it["kind"]) for it in control("status")["backups"]["list"]] == [("cluster", "scheduled")]
+    assert recorded_backups() == [("cluster", "scheduled")]
     cron = get("cronjob/tinykv-backup")["spec"]
     assert cron["concurrencyPolicy"] == "Forbid"
     # No Service or disruption budget may select the pod.
@@ -236,6 +257,7 @@ def backup(writer: Writer) -> None:
     wait_until("a scheduled backup succeeds", lambda: any(it["status"].get("succeeded") for it in get("jobs")["items"]))
     run(f"{KUBECTL} delete cronjob tinykv-backup --cascade=foreground")
     check_restore("$BACKUP_DESTINATION --key-file backup.key", expected)
+    check_backup_history(cron["jobTemplate"]["spec"])
     stop(server)
 
 

@@ -20,6 +20,8 @@ from scenarios import SUITES
 
 CGROUPS = Path("/sys/fs/cgroup")
 CPU_WEIGHT_IN_THREADS = 8
+# scripts/test-deployments.sh opens it.
+INHERITED_LOCK = Path("/proc/self/fd/9")
 SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 
 
@@ -103,11 +105,24 @@ def run_in_sandbox(engines: Path, shared: Path, scratch: Path, arguments: list[s
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
 
 
+def directories() -> tuple[Path, Path, Path]:
+    """A run deletes files in SHARED and SCRATCH, so they must be those that the script has prepared and locked."""
+    if len(sys.argv) == 4:
+        engines, shared, scratch = map(Path, sys.argv[1:])
+        if (
+            scratch == Path(f"{shared}.sandbox")
+            and (shared / "tree/deploy/test/sandbox.sh").is_file()
+            and INHERITED_LOCK.resolve() == Path(f"{shared}.lock").resolve()
+        ):
+            return engines, shared, scratch
+    sys.exit("error: this program deletes files, so it runs only on its own directories; use `make test-deployments`")
+
+
 def main() -> None:
     selected = selection()
     if sys.argv[1:] == ["--check"]:
         return
-    engines, shared, scratch = map(Path, sys.argv[1:])
+    engines, shared, scratch = directories()
     for number in SIGNALS:
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     try:

@@ -10,6 +10,25 @@ set -euo pipefail
 stage=$1 engines=$2 shared=$3 scratch=$4 cgroups=$5
 root=$scratch/root
 
+refuse() {
+  echo "error: $1; use \`make test-deployments\`" >&2
+  exit 1
+}
+
+namespaces() {
+  readlink /proc/self/ns/{cgroup,ipc,mnt,net,uts}
+}
+
+# In the host's namespaces, the later stages would replace its mounts, its name and its root.
+require_own_namespaces() {
+  local current namespace
+  [[ -n ${HOST_NAMESPACES:-} ]] || refuse "the stage '$stage' runs only after the stage 'start'"
+  current=$(namespaces)
+  while read -r namespace; do
+    [[ $HOST_NAMESPACES != *"$namespace"* ]] || refuse "the namespace $namespace belongs to the host"
+  done <<<"$current"
+}
+
 #   overlay NAME TARGET
 overlay() {
   mkdir -p "$scratch/$1"/{upper,work} "$2"
@@ -48,12 +67,17 @@ mount_devices() {
   ln -s pts/ptmx "$root/dev/ptmx"
 }
 
+[[ $scratch == "$shared.sandbox" && -f $scratch/cgroups ]] || refuse "'$scratch' is not the directory of a sandbox"
+
 case $stage in
   start)
     while read -r group; do echo 0 >"$group/cgroup.procs"; done <"$scratch/cgroups"
+    HOST_NAMESPACES=$(namespaces)
+    export HOST_NAMESPACES
     exec setpriv --pdeathsig KILL unshare --cgroup --ipc --mount --net --uts bash "$0" mount "${@:2}"
     ;;
   mount)
+    require_own_namespaces
     overlay node "$root"
     overlay machine "$root/machine"
     attach "$engines/conda" /opt/conda ro
@@ -68,6 +92,8 @@ case $stage in
     exec unshare --pid --fork --kill-child bash "$0" init "${@:2}"
     ;;
   init)
+    require_own_namespaces
+    (($$ == 1)) || refuse "the stage 'init' must be the first process of its PID namespace"
     cd "$root"
     mount -t proc none proc
     mount -o bind,ro proc/sys proc/sys

@@ -1,9 +1,10 @@
 """The Debian package on a machine that systemd-nspawn boots. The machine shares the sandbox's network."""
 
+import os
 import shlex
 from pathlib import Path
 
-from cluster import Suite, Writer, check_restore
+from cluster import Suite, Writer, check_restore, recorded_backups
 from commands import attempt, edit, manual, replaced, retry, run, start, wait_until
 
 SETTINGS = Path("/machine/etc/tinykv")
@@ -60,6 +61,9 @@ def restart(writer: Writer) -> None:
     with writer.outage():
         machine(f"systemctl stop {SERVICES}")
         assert all(show(unit, "Result") == "success" for unit in UNITS)
+        # systemd also counts death by SIGTERM as a success.
+        for unit in UNITS:
+            assert (int(show(unit, "ExecMainCode")), int(show(unit, "ExecMainStatus"))) == (os.CLD_EXITED, 0), unit
         # A store that waits for its scheduler must not block the boot.
         machine("systemctl start tinykv-server; systemctl start tinykv-scheduler")
 
@@ -141,6 +145,7 @@ def check_stopped_backup(writer: Writer) -> None:
 
 def backup(writer: Writer) -> None:
     page = "operate/scheduled-backups"
+    assert recorded_backups() == []
     machine(replaced(manual(page, "share/tinykv/backup.env"), "/usr/local/", "/usr/"))
     machine(manual(page, "sudo tinykv backup-key"))
     edit(SETTINGS / "backup.env", ' --json"', ' --json --key-file /etc/tinykv/backup.key"')
@@ -153,6 +158,7 @@ def backup(writer: Writer) -> None:
     wait_until("a retry is pending", lambda: show(RETRY_TIMER, "ActiveState") == "active", 10)
     edit(SETTINGS / "backup.env", "=/srv/backups", "=/var/lib/tinykv-backup")
     run(inside(manual(page, "systemctl start")), seconds=60)
+    assert recorded_backups() == [("cluster", "scheduled")]
     assert show(RETRY_TIMER, "ActiveState") == "inactive"
     assert "02:00:00 UTC" in machine("TZ=UTC systemctl list-timers tinykv-backup.timer")
 
