@@ -1,4 +1,5 @@
 // The heatmap's key axis. Real keys occupy a tiny part of all byte strings, so it orders keys instead of measuring them.
+/* global countWhile, holds, hotKeys, sum */
 
 const ROWS = 40, MAX_HOT_ROWS = 8;
 
@@ -20,7 +21,7 @@ function keyAxis(frames, regions) {
   let room = 0;
   for (const key of [...weights.keys()].sort()) {
     if (room < weights.get(key) / 2 || hot.has(key) || rows.at(-1).isHot) {
-      rows.push({ keys: [], isHot: hot.has(key) });
+      rows.push({ keys: [], isHot: hot.has(key), start: 0 });
       room = capacity;
     }
     rows.at(-1).keys.push(key);

@@ -1,4 +1,6 @@
 // Puts the load into words: hot keys, ascending keys, the busiest regions, and the stages in which requests wait.
+/* global $, cluster, currentFrame, el, fill, hotKeys, load, percent, pick, rangeText, rateOf, rateText, regionOf,
+   sampleText, served, shortened, sum */
 
 const STAGES = {
   queue: 'earlier requests, or a thread',

@@ -1,11 +1,14 @@
 // The heatmap: time runs to the right, keys ascend upwards, and brightness is traffic.
+/* global $, FRAME_MS, HOT_RATE, cluster, el, fill, heat, keyAxis, load, pick, rangeText, rateText, received,
+   sampleText, served, shortened, shownFrames, span, stripes, timeShare, windowMs */
 
 const LABEL_PX = 15;
 /** What is drawn: the axis, each frame's rates by row, and the inputs that they were computed from. */
 let heatmap = {};
 
 function showHeatmap() {
-  const surface = $('heat'), { clientWidth: width, clientHeight: height } = surface, kind = $('kind').value;
+  const surface = /** @type {HTMLCanvasElement} */ ($('heat')), { clientWidth: width, clientHeight: height } = surface;
+  const kind = /** @type {HTMLSelectElement} */ ($('kind')).value;
   const inputs = [load.until, received, cluster.region_count, windowMs(), kind, width, height].join();
   if (inputs === heatmap.inputs) return;
   const frames = shownFrames(), axis = keyAxis(frames, cluster.regions), rate = counts => kind ? counts[kind] : served(counts);

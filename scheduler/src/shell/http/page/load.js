@@ -1,4 +1,5 @@
 // The history from `/load`. The page keeps its own copy, which therefore survives a change of the scheduler leader.
+/* global $, get, hex, number */
 
 const FRAME_MS = 5000, HISTORY_MS = 900_000, MAX_SPLITS = 256;
 /** `regions` has the current reads and writes per second, by region id. */
@@ -9,7 +10,7 @@ const served = summary => summary.reads + summary.writes;
 const rateOf = region => region.unavailable ? 0 : sum(load.regions[region.id] ?? []);
 /** Undefined if no store reported in the last period: an older frame must not pass for the present. */
 const currentFrame = () => load.frames.findLast(frame => frame.until_ms === load.until);
-const windowMs = () => Number($('window').value);
+const windowMs = () => Number(/** @type {HTMLSelectElement} */ ($('window')).value);
 const shownFrames = () => load.frames.filter(frame => frame.until_ms > load.until - windowMs());
 /** A time's position in the charts, from 0 to 1. */
 const timeShare = ms => 1 - (load.until - ms) / windowMs();
