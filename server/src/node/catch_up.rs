@@ -61,6 +61,7 @@ impl Replicas {
 /// Keeps `readiness` up to date until the store is ready, or stops.
 pub(super) async fn run<E: Engine>(
     store_id: u64,
+    is_new: bool,
     router: Router<E>,
     scheduler: SchedulerClient,
     readiness: Readiness,
@@ -69,7 +70,7 @@ pub(super) async fn run<E: Engine>(
 ) {
     let wait_for_both = async {
         let leaderless = wait(&router, &readiness).await;
-        wait_for_scheduler(store_id, &scheduler, &readiness).await;
+        wait_for_scheduler(store_id, is_new, &scheduler, &readiness).await;
         leaderless
     };
     tokio::select! {
@@ -85,14 +86,18 @@ pub(super) async fn run<E: Engine>(
     }
 }
 
-async fn wait_for_scheduler(store_id: u64, scheduler: &SchedulerClient, readiness: &Readiness) {
+/// A restarted store serves without a scheduler, so it waits only for one that has named an obstacle.
+async fn wait_for_scheduler(store_id: u64, is_new: bool, scheduler: &SchedulerClient, readiness: &Readiness) {
+    let mut needs_answer = is_new;
     loop {
         match scheduler.store_ready_obstacle(store_id).await {
             // A scheduler of an earlier release does not know the call, or with TLS, who may make it.
             Ok(None) | Err(client::Error::Status { code: Code::Unimplemented | Code::PermissionDenied, .. }) => return,
             Ok(Some(reason)) => readiness.set_not_ready(reason),
+            Err(_) if !needs_answer => return,
             Err(error) => readiness.set_not_ready(format!("cannot ask the scheduler for missing replicas: {error}")),
         }
+        needs_answer = true;
         tokio::time::sleep(SCHEDULER_PAUSE).await;
     }
 }

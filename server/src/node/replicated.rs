@@ -111,7 +111,8 @@ pub async fn start<E: Engine>(
     let readiness = ports.readiness();
     readiness.set_not_ready(UNREGISTERED);
     let start_clock = || ClusterTime::start(ident.store_id, scheduler.clone(), scheduler_away, log.clone());
-    let time = if addresses.has_joined() {
+    let has_joined = addresses.has_joined();
+    let time = if has_joined {
         registration.renew(scheduler_away).await.map_err(scheduler_error)?;
         start_clock().await
     } else {
@@ -203,6 +204,7 @@ pub async fn start<E: Engine>(
     let checks = super::consistency::service(identity, router.clone(), servers_stop.clone());
     let catching_up = catch_up::run(
         ident.store_id,
+        !has_joined,
         router.clone(),
         scheduler.clone(),
         readiness.clone(),
