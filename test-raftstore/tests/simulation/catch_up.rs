@@ -199,19 +199,15 @@ fn a_returning_store_gets_its_backlog_once_and_leaders_afterwards() {
 
 /// L-CATCH-UP with the default limits and megabytes of writes, which random seeds do not have.
 mod lasting_faults {
-    use test_raftstore::rng::SeededRng;
-
     use super::*;
 
-    /// The sync time and the link's delay change at random, between nothing and these milliseconds.
+    /// Syncs and the link take these milliseconds, and briefly less. That sets a fastest round trip which most batches
+    /// miss, but is too short to carry the backlog.
     fn catch_up(mut scenario: Scenario, sync_ms: u64, delay_ms: u64, bytes_per_second: u64) -> Outcome {
-        let mut rng = SeededRng::stream(0, "lasting faults");
         scenario.run(|scenario, tick| {
-            if tick % 5 == 1 {
-                let mut draw = |most_ms: u64| if rng.chance(200) { 100 } else { 1000 * most_ms };
-                scenario.sim.set_sync_micros(RETURNING, draw(sync_ms).max(100));
-                scenario.sim.set_delay_micros(RETURNING, draw(delay_ms));
-            }
+            let micros_per_ms = if tick % 160 < 24 { 400 } else { 1000 };
+            scenario.sim.set_sync_micros(RETURNING, (sync_ms * micros_per_ms).max(100));
+            scenario.sim.set_delay_micros(RETURNING, delay_ms * micros_per_ms);
             scenario.put(CURRENT + tick % (scenario.regions - CURRENT), (bytes_per_second / TICKS_PER_SECOND).max(8));
         })
     }
@@ -223,21 +219,21 @@ mod lasting_faults {
     #[test]
     #[ignore = "slow: make test-all PARTS=ci"]
     fn a_slow_disk_catches_up_under_load() {
-        let outcome = catch_up(on_fast_link(1, Config::default()), 350, 0, 2 * MIB);
+        let outcome = catch_up(on_fast_link(1, Config::default()), 500, 0, 2 * MIB);
         assert!(outcome.seconds <= 10, "{outcome:?}");
     }
 
     #[test]
     #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_slow_disk_is_not_held_to_the_smallest_window() {
-        let outcome = catch_up(on_fast_link(1, Config::default()).fill(240, 128 * KIB), 350, 0, 0);
+        let outcome = catch_up(on_fast_link(1, Config::default()).fill(240, 128 * KIB), 500, 0, 0);
         assert!(outcome.seconds <= 10, "{outcome:?}");
     }
 
     #[test]
     #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_link_with_a_varying_delay_catches_up_under_load() {
-        let outcome = catch_up(on_fast_link(1, Config::default()), 0, 200, 2 * MIB);
+        let outcome = catch_up(on_fast_link(1, Config::default()), 0, 300, 2 * MIB);
         assert!(outcome.seconds <= 20, "{outcome:?}");
     }
 
