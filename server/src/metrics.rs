@@ -252,7 +252,7 @@ impl Metrics {
         let errors = registered(
             &registry,
             IntCounterVec::new(
-                Opts::new("tinykv_command_errors_total", "Requests that failed with any kind of error"),
+                Opts::new("tinykv_command_errors_total", "Requests that failed or were cancelled"),
                 &["command"],
             ),
         );

@@ -2,8 +2,7 @@
 //!
 //! Invariant: a failed request is in no latency here. Rejections are fast, so an outage would look like an improvement.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prometheus::core::Metric as _;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
@@ -22,8 +21,6 @@ pub(super) struct Served {
     gets: Histogram,
     scans: Histogram,
     writes: Histogram,
-    /// The requests that ended without a response.
-    abandoned: AtomicU64,
 }
 
 impl Served {
@@ -33,7 +30,7 @@ impl Served {
             .buckets((-14..=5).map(|power| 2_f64.powi(power)).collect());
         let all = registered(registry, HistogramVec::new(options, &["kind"]));
         let [gets, scans, writes] = ["get", "scan", "write"].map(|kind| all.with_label_values(&[kind]));
-        Self { gets, scans, writes, abandoned: AtomicU64::new(0) }
+        Self { gets, scans, writes }
     }
 
     /// `None` for maintenance, such as GC and lock resolution.
@@ -56,7 +53,7 @@ impl Served {
 }
 
 /// Counts a request as failed if it is dropped before it finishes, as it is when its client times out.
-pub(crate) struct AbandonGuard<'a>(Option<&'a AtomicU64>);
+pub(crate) struct AbandonGuard<'a>(Option<(&'a Metrics, Command, Instant)>);
 
 impl AbandonGuard<'_> {
     pub(crate) fn disarm(&mut self) {
@@ -66,8 +63,8 @@ impl AbandonGuard<'_> {
 
 impl Drop for AbandonGuard<'_> {
     fn drop(&mut self) {
-        if let Some(abandoned) = self.0 {
-            abandoned.fetch_add(1, Ordering::Relaxed);
+        if let Some((metrics, command, started)) = self.0 {
+            metrics.observe(command, started, true);
         }
     }
 }
@@ -87,19 +84,19 @@ impl Metrics {
         self.served.of(command).is_some()
     }
 
-    pub(crate) fn abandon_guard(&self, command: Command) -> AbandonGuard<'_> {
-        AbandonGuard(self.is_traffic(command).then_some(&self.served.abandoned))
+    pub(crate) fn abandon_guard(&self, command: Command, started: Instant) -> AbandonGuard<'_> {
+        AbandonGuard(self.is_traffic(command).then_some((self, command, started)))
     }
 
     pub(crate) fn load_totals(&self) -> LoadTotals {
-        let Served { gets, scans, writes, abandoned } = &self.served;
+        let Served { gets, scans, writes } = &self.served;
         let traffic = Command::ALL.iter().filter(|command| self.is_traffic(**command));
         let errors: u64 = traffic.map(|command| self.commands[*command as usize].errors.get()).sum();
         let micros = self.stages.iter().map(|stage| (stage.get_sample_sum() * 1e6) as u64);
         LoadTotals {
             reads: buckets(gets).into_iter().zip(buckets(scans)).map(|(gets, scans)| gets + scans).collect(),
             writes: buckets(writes),
-            failures: errors + self.requests_refused.get() + abandoned.load(Ordering::Relaxed),
+            failures: errors + self.requests_refused.get(),
             stage_micros: stage_names().zip(micros).collect(),
         }
     }

@@ -365,7 +365,7 @@ impl<S: AnyStorage> RawCommands<S> {
         let ctx = ctx.unwrap_or_default();
         async move {
             let mut stopwatch = Stopwatch::start(self.arrived);
-            let mut guard = self.metrics.abandon_guard(name);
+            let mut guard = self.metrics.abandon_guard(name, stopwatch.started);
             let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
             let is_in_keyspace = matches!(Access::of(&ctx), Access::Keyspace(_));
             let has_decoded_bounds = !name.is_write() && is_in_keyspace;

@@ -214,7 +214,7 @@ impl<S: AnyStorage> TxnCommands<S> {
                 },
             }
         });
-        let mut guard = self.metrics.abandon_guard(C::NAME);
+        let mut guard = self.metrics.abandon_guard(C::NAME, stopwatch.started);
         let answer = stopwatch.time(running).await;
         guard.disarm();
         self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());

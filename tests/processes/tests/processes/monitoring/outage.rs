@@ -125,6 +125,7 @@ async fn check_without_quorum(cluster: &Cluster, prometheus: &Prometheus, region
     prometheus.expect("Served requests by store", |lines| lines.len() == 1 && total(lines) == 0.0).await;
     prometheus.expect("Leaders by store", |lines| lines.len() == 3 && total(lines) == 0.0).await;
     prometheus.expect("Members up", |lines| lines.len() == 6 && total(lines) == 4.0).await;
+    prometheus.expect("Corrupted replicas", |lines| lines.len() == 3).await;
     expect_frame(cluster, |frame| {
         let total = &frame["total"];
         total["writes"] == 0.0 && total["write_ms"].is_null() && total["failures"].as_f64() > Some(0.0)
