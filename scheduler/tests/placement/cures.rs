@@ -234,9 +234,9 @@ fn every_kind_of_problem_has_a_case() {
     let cases = advice_cases();
     assert!(cases.iter().all(|case| !case.cures.is_empty()));
     let covered = BTreeSet::from_iter(cases.iter().map(|case| case.kind));
-    // Only another cluster can restore a lost region, and no test replaces a scheduler that has diverged.
+    // Only another cluster can restore a lost region.
     let missing = Vec::from_iter(Kind::ALL.iter().copied().filter(|kind| !covered.contains(kind)));
-    assert_eq!(missing, [Kind::RegionLost, Kind::SchedulerDiverged], "add a case to cures.txt");
+    assert_eq!(missing, [Kind::RegionLost], "add a case to cures.txt");
     for (_, test) in cases.iter().filter(|case| case.cause == "elsewhere").flat_map(|case| &case.cures) {
         let (file, name) = test.split_once(' ').unwrap();
         assert!(read_to_string(format!("../{file}")).expect(file).contains(&format!("fn {name}()")), "no test {test}");

@@ -171,7 +171,7 @@ fn the_log_is_compacted_and_snapshots_are_sent_while_writes_are_in_flight() {
 }
 
 #[test]
-fn a_member_with_entries_that_the_leader_has_lost_is_named() {
+fn a_member_with_entries_that_the_leader_has_lost_is_named_until_it_is_replaced() {
     let mut world = group(1, 3);
     let backups = [1, 2].map(|id| (id, world.nodes[&id].engine.crash_image(0)));
     (0..3).for_each(|_| suffer(&mut world, &[], Fault::Full));
@@ -183,6 +183,18 @@ fn a_member_with_entries_that_the_leader_has_lost_is_named() {
     world.run_until("leader", 5_000, |world| leader(world).is_some());
     world.cut_off.clear();
     world.run_for(1_000);
-    let leader = world.member(leader(&world).unwrap()).unwrap();
-    assert_eq!([1, 2, 3].map(|id| leader.status_of(id).has_diverged), [false, false, true]);
+    let member = world.member(leader(&world).unwrap()).unwrap();
+    assert_eq!([1, 2, 3].map(|id| member.status_of(id).has_diverged), [false, false, true]);
+
+    let replacement = proto::pdpb::Member { member_id: 9, ..member.view().members[&3].clone() };
+    world.crash(3, 1_000_000);
+    world.add_empty(9);
+    world.run_until("the replacement's vote", 20_000, |world| {
+        let Some(id) = leader(world) else { return false };
+        world.drive(id, |member| member.register(&replacement, true));
+        world.member(id).unwrap().node.raft.tracker().voters().ids().eq([1, 2, 9])
+    });
+    world.run_for(1_000);
+    let member = world.member(leader(&world).unwrap()).unwrap();
+    assert!(member.view().members.keys().all(|id| !member.status_of(*id).has_diverged));
 }
