@@ -89,6 +89,11 @@ pub const WAS_DRAINED: &str = "tinykv-drained";
 #[doc(hidden)]
 pub const IS_TRANSIENT: &str = "tinykv-transient";
 
+/// Metadata of a `GetAllStores` response: the ids of the disconnected stores, separated by commas. They are not reported
+/// as a region's `down_peers`, because client-go would then ignore such a peer even while it leads.
+#[doc(hidden)]
+pub const DOWN_STORES: &str = "tinykv-down-stores";
+
 /// The change feed of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/cdcpb.rs"]

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::{Cluster, Event};
 
 /// The reason for a retry, which determines its backoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -257,6 +257,20 @@ impl Budget {
         limit: Duration,
         last: &str,
     ) -> Result<()> {
+        let delay = self.next_delay(cluster, reason, limit, last)?;
+        cluster.observe(Event::Retry(reason));
+        cluster.sleep(delay).await;
+        Ok(())
+    }
+
+    /// Charges the next backoff to the call, and returns its length.
+    pub(crate) fn next_delay(
+        &mut self,
+        cluster: &impl Cluster,
+        reason: Reason,
+        limit: Duration,
+        last: &str,
+    ) -> Result<Duration> {
         self.is_retry = true;
         let (first, longest) = reason.delays();
         let whole = (first << self.spent[reason as usize].times.min(16)).min(longest) * 1_000;
@@ -264,8 +278,7 @@ impl Budget {
         self.check_at(cluster.now() + delay + LAST_ATTEMPT.min(self.timeout / 20), last)?;
         let spent = &mut self.spent[reason as usize];
         *spent = Spent { times: spent.times + 1, time: spent.time + delay };
-        cluster.sleep(delay).await;
-        Ok(())
+        Ok(delay)
     }
 
     /// Checks the deadline before a retry that needs no delay.

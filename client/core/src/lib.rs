@@ -41,9 +41,11 @@ pub mod call;
 pub mod clock;
 mod error;
 pub mod feed;
+mod key_range;
 mod layout;
 mod lookup;
 pub mod maintenance;
+mod oversize;
 mod prefix;
 mod raw;
 mod raw_write;
@@ -80,6 +82,22 @@ pub type Pair = (Bytes, Bytes);
 
 /// A region, and its leader if that is known.
 pub type Located = (metapb::Region, Option<metapb::Peer>);
+
+/// A step of the client that is worth counting. See [`Cluster::observe`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The region cache has served a lookup.
+    CacheHit,
+    /// The client requests regions from the scheduler.
+    CacheReload,
+    /// A request is retried.
+    Retry(budget::Reason),
+    /// A replica read has failed, and goes to the leader.
+    ReplicaFallback,
+    /// `transact` runs its closure again.
+    TransactionRetry,
+}
 
 /// The client's interface to the outside: the scheduler, the stores, time, tasks and randomness.
 ///
@@ -153,6 +171,15 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Whether a store is in the client's location. See [`Replica::Nearest`].
     fn is_near(&self, store: u64) -> bool;
+
+    /// The stores that the scheduler reports as down, which replica reads avoid. Each such read calls this, so the
+    /// list should be cached.
+    fn down_stores(&self) -> impl Future<Output = Vec<u64>> + Send {
+        std::future::ready(Vec::new())
+    }
+
+    /// Reports an event, for counters.
+    fn observe(&self, _event: Event) {}
 
     /// The monotonic time since any fixed moment.
     fn now(&self) -> Duration;

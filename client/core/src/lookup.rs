@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result, Unreachable};
 use crate::regions::{Region, RegionCache};
 use crate::sender::Sender;
+use crate::{Cluster, Event};
 
 /// Regions in one request to the scheduler: those after the first one are often needed next.
 const AHEAD: u32 = 16;
@@ -81,10 +81,16 @@ impl<C: Cluster> Sender<C> {
         known: impl Fn(&RegionCache, Duration) -> Option<Arc<Region>>,
     ) -> Result<Arc<Region>> {
         let mut further: Option<Bytes> = None;
+        let mut is_hit = true;
         loop {
             if let Some(region) = known(self.regions(), self.cluster().now()) {
+                if is_hit {
+                    self.cluster().observe(Event::CacheHit);
+                }
                 return Ok(region);
             }
+            is_hit = false;
+            self.cluster().observe(Event::CacheReload);
             let from = further.take().unwrap_or_else(|| Bytes::copy_from_slice(search.from));
             let is_short = |reached: &Bytes| search.towards.is_some_and(|end| end.is_empty() || reached < end);
             let (cluster, began) = (&**self.cluster(), self.cluster().now());

@@ -11,6 +11,7 @@ use proto::kvrpcpb::*;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
+use crate::oversize::{self, Largest};
 use crate::regions::Region;
 use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::{Item, Sender};
@@ -69,9 +70,10 @@ impl<C: Cluster> RawClient<C> {
     /// [`Error::TimedOut`] or [`Error::Refused`], as for all raw reads.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         let key = key.into();
+        oversize::check((&key, 0))?;
         let request = RawGetRequest { key: key.clone(), ..Default::default() };
         let answer = self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?;
-        Error::refused(answer.error)?;
+        Error::refused(answer.error).map_err(|error| oversize::explain(error, (&key, 0)))?;
         Ok((!answer.not_found).then_some(answer.value))
     }
 
@@ -88,22 +90,24 @@ impl<C: Cluster> RawClient<C> {
     pub async fn put_with_ttl(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: u64) -> Result<()> {
         let key = key.into();
         let request = RawPutRequest { key: key.clone(), value: value.into(), ttl, ..Default::default() };
-        self.sender.write(&key, &request).await
+        self.sender.write((&key, request.value.len()), &request).await
     }
 
     /// Deletes a key. It succeeds also if the key does not exist.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         let request = RawDeleteRequest { key: key.clone(), ..Default::default() };
-        self.sender.write(&key, &request).await
+        self.sender.write((&key, 0), &request).await
     }
 
     /// Reads several keys, and returns the pairs that exist, in key order.
     pub async fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Vec<Pair>> {
         let request = |keys: &[Bytes]| RawBatchGetRequest { keys: keys.to_vec(), ..Default::default() };
         let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
+        let largest = Largest::check_keys(&keys)?;
+        let responses = self.sender.ask_all(keys.into_iter().collect(), request, &mut self.sender.budget()).await;
         let mut pairs = Vec::new();
-        for (_, answer) in self.sender.ask_all(keys.into_iter().collect(), request, &mut self.sender.budget()).await? {
+        for (_, answer) in responses.map_err(|error| largest.explain(error))? {
             for pair in answer.pairs {
                 pairs.push(checked(pair)?);
             }
@@ -156,7 +160,9 @@ impl<C: Cluster> RawClient<C> {
             previous_value: expected.unwrap_or_default(),
             ..Default::default()
         };
-        let answer = self.sender.swap(&request).await?;
+        let size = (&request.key, request.value.len().max(request.previous_value.len()));
+        oversize::check(size)?;
+        let answer = self.sender.swap(&request).await.map_err(|error| oversize::explain(error, size))?;
         Ok(Swapped { is_done: answer.succeed, previous: (!answer.previous_not_exist).then_some(answer.previous_value) })
     }
 

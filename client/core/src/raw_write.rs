@@ -11,6 +11,7 @@ use proto::kvrpcpb::{
 
 use crate::budget::Budget;
 use crate::error::{Error, Result};
+use crate::oversize::{self, Largest, Size};
 use crate::scan::{Range, next_part};
 use crate::sender::{Item, Sender};
 use crate::session::Numbered;
@@ -39,9 +40,11 @@ written!(RawPutResponse, RawBatchPutResponse, RawDeleteResponse, RawBatchDeleteR
 
 impl<C: Cluster> Sender<C> {
     /// Writes one key.
-    pub(crate) async fn write<R: Call<Answer: Written>>(&self, key: &Bytes, request: &R) -> Result<()> {
+    pub(crate) async fn write<R: Call<Answer: Written>>(&self, size: Size<'_>, request: &R) -> Result<()> {
+        oversize::check(size)?;
         let mut budget = self.budget();
-        self.write_within(key, request, false, &mut budget).await.map(drop).map_err(|error| budget.write_error(error))
+        let written = self.write_within(size.0, request, false, &mut budget).await;
+        written.map(drop).map_err(|error| budget.write_error(oversize::explain(error, size)))
     }
 
     async fn write_within<R: Call<Answer: Written>>(
@@ -90,6 +93,7 @@ impl<C: Cluster> Sender<C> {
         if items.is_empty() {
             return Ok(());
         }
+        let largest = Largest::check(items.iter().map(|item| (item.key(), item.size() - item.key().len())))?;
         items.sort_by(|one, other| one.key().cmp(other.key()));
         items.dedup_by(|one, other| one.key() == other.key());
         let items = (0..).zip(items).map(|(number, item)| Numbered { number, item }).collect();
@@ -100,10 +104,10 @@ impl<C: Cluster> Sender<C> {
             call.identify(request, part[0].number..part[0].number + 1, budget)
         };
         let responses = self.ask_all_with(items, identified, &mut budget).await;
-        let errors = responses.map_err(|error| budget.write_error(error))?.into_iter();
+        let errors = responses.map_err(|error| budget.write_error(largest.explain(error)))?.into_iter();
         let errors = errors.filter_map(|(_, response)| response.check().err());
         let worst = errors.min_by_key(|error| !matches!(error, Error::Undetermined(_)));
-        worst.map_or(Ok(()), |error| Err(budget.write_error(error)))
+        worst.map_or(Ok(()), |error| Err(budget.write_error(largest.explain(error))))
     }
 
     /// Deletes a range, with one call and one timeout for each region.

@@ -24,25 +24,37 @@ pub enum Replica {
     Stale,
 }
 
-impl Replica {
-    /// Who is asked first. `None`: the leader, as for any other command.
-    pub(crate) fn choose(self, region: &Region, cluster: &impl Cluster) -> Option<Peer> {
+/// Where a client reads. [`Replica`] is released, and cannot gain a variant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadPolicy {
+    Prefer(Replica),
+    /// The leader and its followers equally.
+    Mixed,
+}
+
+impl ReadPolicy {
+    pub(crate) const LEADER: Self = Self::Prefer(Replica::Leader);
+    const STALE: Self = Self::Prefer(Replica::Stale);
+
+    /// The peer for a replica read, which is on none of the `down` stores. `None` means an ordinary read at the leader.
+    pub(crate) fn choose(self, region: &Region, down: &[u64], cluster: &impl Cluster) -> Option<Peer> {
         let leader = region.leader()?;
         let is_near = |peer: &Peer| cluster.is_near(peer.store_id);
-        let answering = || region.answering(cluster.now());
+        let available = || region.answering(cluster.now()).filter(|peer| !down.contains(&peer.store_id));
         let candidates: Vec<Peer> = match self {
-            Self::Leader => return None,
-            Self::Follower => answering().filter(|peer| *peer != leader).collect(),
-            Self::Nearest if is_near(&leader) => return None,
-            Self::Stale if !answering().any(|peer| is_near(&peer)) => answering().collect(),
-            Self::Nearest | Self::Stale => answering().filter(is_near).collect(),
+            Self::LEADER => return None,
+            Self::Prefer(Replica::Follower) => available().filter(|peer| *peer != leader).collect(),
+            Self::Prefer(Replica::Nearest) if is_near(&leader) && !down.contains(&leader.store_id) => return None,
+            Self::STALE if !available().any(|peer| is_near(&peer)) => available().collect(),
+            Self::Prefer(Replica::Nearest | Replica::Stale) => available().filter(is_near).collect(),
+            Self::Mixed => available().collect(),
         };
-        let place = cluster.random().checked_rem(candidates.len() as u64)?;
-        Some(candidates[place as usize])
+        let index = cluster.random().checked_rem(candidates.len() as u64)?;
+        Some(candidates[index as usize]).filter(|peer| *peer != leader || self == Self::STALE)
     }
 
-    /// Tells the one that was chosen that it need not lead.
+    /// Marks a request as one that the chosen peer may serve without being the leader.
     pub(crate) fn allow(self, context: &mut Context) {
-        (context.stale_read, context.replica_read) = (self == Self::Stale, self != Self::Stale);
+        (context.stale_read, context.replica_read) = (self == Self::STALE, self != Self::STALE);
     }
 }

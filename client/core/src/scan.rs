@@ -61,6 +61,10 @@ impl Range {
         Self { start, end: first_end(&self.end, &other.end) }.checked()
     }
 
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        self.start <= key && (self.end.is_empty() || key < self.end)
+    }
+
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.intersection(other).is_some()
     }

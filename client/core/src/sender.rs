@@ -26,8 +26,9 @@ use crate::call::{Answer, Call};
 use crate::error::{Error, Result, Unreachable};
 use crate::layout::Layout;
 use crate::regions::{Advice, Region, RegionCache};
+use crate::replica::ReadPolicy;
 use crate::session::Sessions;
-use crate::{Cluster, Replica};
+use crate::{Cluster, Event};
 
 /// The bytes of keys and values of one request, and how many.
 pub(crate) const REQUEST_BYTES: usize = 512 << 10;
@@ -76,7 +77,7 @@ pub struct Sender<C> {
     /// The time for one call.
     patience: Duration,
     grace: Duration,
-    replica: Replica,
+    replica: ReadPolicy,
     keyspace: Option<u32>,
     is_for_flashback: bool,
 }
@@ -96,7 +97,7 @@ impl<C: Cluster> Sender<C> {
             sessions: Arc::default(),
             patience,
             grace: Duration::ZERO,
-            replica: Replica::Leader,
+            replica: ReadPolicy::LEADER,
             keyspace: None,
             is_for_flashback: false,
         }
@@ -123,7 +124,7 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// The same with another choice for commands that any replica can answer. They say so themselves, by `replica_read` in their context.
-    pub(crate) fn reading_from(self, replica: Replica) -> Self {
+    pub(crate) fn reading_from(self, replica: ReadPolicy) -> Self {
         Self { replica, ..self }
     }
 
@@ -211,12 +212,18 @@ impl<C: Cluster> Sender<C> {
         };
         if std::mem::take(&mut context.replica_read)
             && !budget.needs_leader
-            && let Some(replica) = self.replica.choose(region, &*self.cluster)
+            && self.replica != ReadPolicy::LEADER
             && let timeout = REPLICA_TIMEOUT.min(self.patience / 3)
             && budget.left(self.cluster.now()) > timeout
+            && let down = before(&*self.cluster, timeout / 2, Box::pin(self.cluster.down_stores()).as_mut()).await
+            && let Some(replica) = self.replica.choose(region, &down.unwrap_or_default(), &*self.cluster)
         {
+            let timeout = timeout.min(budget.left(self.cluster.now()));
             let answer = self.attempt_at(replica, region, (call, context), timeout).await;
             budget.needs_leader = answer.is_none();
+            if answer.is_none() {
+                self.cluster.observe(Event::ReplicaFallback);
+            }
             return Ok(answer);
         }
         call.set_context(region.context(peer, context));
@@ -361,7 +368,10 @@ impl<C: Cluster> Sender<C> {
                     None => self.regions.refused(region, peer.store_id, error, moment),
                 };
                 match advice {
-                    Advice::AtOnce if budget.may_hurry() => return Ok(None),
+                    Advice::AtOnce if budget.may_hurry() => {
+                        self.cluster.observe(Event::Retry(Reason::Moved));
+                        return Ok(None);
+                    }
                     Advice::AtOnce => (Reason::Moved, last),
                     Advice::Wait(reason) => (reason, last),
                     // The same as a lost response.

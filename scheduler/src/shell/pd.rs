@@ -143,11 +143,19 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn get_all_stores(&self, request: Request<GetAllStoresRequest>) -> Answer<GetAllStoresResponse> {
+        // Some clients accept only 8 KiB of headers.
+        const MAX_DOWN_STORES: usize = 200;
         let GetAllStoresRequest { header, exclude_tombstone_stores } = request.into_inner();
-        self.0.answer_lookup(header.as_ref(), |cluster| {
+        let mut down_ids = Vec::new();
+        let mut response = self.0.answer_lookup(header.as_ref(), |cluster| {
+            let down = cluster.stores().iter().filter(|store| store.is_disconnected() && !store.is_tombstone());
+            down_ids.extend(down.take(MAX_DOWN_STORES).map(|store| store.meta.id.to_string()));
             let stores = cluster.stores().iter().filter(|store| !exclude_tombstone_stores || !store.is_tombstone());
             Ok(GetAllStoresResponse { stores: stores.map(|store| store.to_wire()).collect(), ..Default::default() })
-        })
+        })?;
+        let down_ids = down_ids.join(",").parse().expect("invariant: digits and commas are valid metadata");
+        response.metadata_mut().insert(proto::DOWN_STORES, down_ids);
+        Ok(response)
     }
 
     async fn store_heartbeat(&self, request: Request<StoreHeartbeatRequest>) -> Answer<StoreHeartbeatResponse> {

@@ -44,6 +44,14 @@ impl Buffer {
         self.entries.keys()
     }
 
+    /// Each key, with the length of the value that is written to it.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&Bytes, usize)> {
+        self.entries.iter().map(|(key, entry)| match &entry.write {
+            Write::Put(value) => (key, value.len()),
+            Write::Delete | Write::Lock(_) => (key, 0),
+        })
+    }
+
     /// Replaces the write of a key.
     pub(super) fn set(&mut self, key: Bytes, write: Write) {
         let must_be_new = self.entries.get(&key).is_some_and(|entry| entry.must_be_new);

@@ -27,6 +27,7 @@ use super::{HEARTBEAT_INTERVAL, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::{Budget, before};
 use crate::error::{Error, Result};
+use crate::oversize::Largest;
 use crate::sender::{Item, REQUEST_BYTES};
 
 /// The most keys, and bytes of keys, of an async commit: the primary lock lists all of them.
@@ -76,13 +77,32 @@ impl<C: Cluster> Transaction<C> {
         self.primary = Some(primary.clone());
         let mut budget = self.sender().budget();
         budget.is_committing = true;
-        let committed = self.run_phases(&primary, &mut budget).await;
+        let largest = match self.validate(&mut budget).await {
+            Ok(largest) => largest,
+            // Nothing is prewritten, so no key needs a rollback record.
+            Err(error) => {
+                self.sign_of_life = None;
+                let release = self.release(Vec::from_iter(self.buffer.keys().cloned()));
+                budget.clean_up(&**self.sender().cluster(), Box::pin(release)).await;
+                return Err(error);
+            }
+        };
+        let committed = self.run_phases(&primary, &mut budget).await.map_err(|error| largest.explain(error));
         if !self.has_lost_in_one_phase
             && committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_)))
         {
             self.undo(&budget).await;
         }
         committed
+    }
+
+    /// The checks that precede the prewrite.
+    async fn validate(&self, budget: &mut Budget) -> Result<Largest> {
+        let largest = Largest::check(self.buffer.sizes())?;
+        if self.mode.is_pessimistic {
+            Box::pin(self.check_reads(budget)).await?;
+        }
+        Ok(largest)
     }
 
     async fn run_phases(&mut self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {

@@ -17,6 +17,7 @@ use super::{LOCK_LIFE, TxnClient};
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
+use crate::oversize::Largest;
 use crate::regions::Region;
 use crate::sender::{Item, is_bulk};
 
@@ -46,11 +47,12 @@ impl<C: Cluster> TxnClient<C> {
             Mutation { op, key, value: value.unwrap_or_default(), ..Default::default() }
         };
         let mutations: Vec<Mutation> = BTreeMap::from_iter(writes).into_iter().map(mutation).collect();
+        let largest = Largest::check(mutations.iter().map(|it| (&it.key, it.value.len())))?;
         let mut budget = self.sender.budget();
         if is_bulk(&mutations) {
             budget.begin_bulk();
         }
-        self.load_within(mutations, &mut budget).await.map_err(|error| budget.write_error(error))
+        self.load_within(mutations, &mut budget).await.map_err(|error| budget.write_error(largest.explain(error)))
     }
 
     async fn load_within(&self, mut left: Vec<Mutation>, budget: &mut Budget) -> Result<()> {

@@ -8,6 +8,7 @@
 //! single request commits it and leaves no locks. [`TxnClient`] is the entry point.
 
 mod abandoned;
+mod attempts;
 mod blockers;
 mod buffer;
 mod commit;
@@ -15,6 +16,7 @@ mod load;
 pub(crate) mod locks;
 mod pages;
 mod pessimistic;
+mod read_set;
 mod snapshot;
 mod transaction;
 
@@ -24,11 +26,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::kvrpcpb::{KeyError, Mutation, write_conflict};
 
-use crate::budget::Reason;
 use crate::error::{Error, Result};
+use crate::replica::ReadPolicy;
 use crate::sender::{Item, Sender};
 use crate::{Cluster, Replica};
 
+#[doc(hidden)]
+pub use attempts::Attempts;
 pub use snapshot::Snapshot;
 pub use transaction::Transaction;
 
@@ -50,8 +54,8 @@ impl Mode {
     pub const OPTIMISTIC: Self = Self { is_pessimistic: false, may_promise: true };
     /// Locks keys as the transaction runs, so that conflicting writers wait. Best for contended keys.
     ///
-    /// A write does not fail if the key has changed since the transaction began. So [`get`](Transaction::get) followed
-    /// by [`put`](Transaction::put) can lose an update: read with [`lock`](Transaction::lock) instead.
+    /// Read a contended key with [`lock`](Transaction::lock). After [`get`](Transaction::get) and
+    /// [`put`](Transaction::put), the commit fails with [`Error::Conflict`] if the key has changed in between.
     pub const PESSIMISTIC: Self = Self { is_pessimistic: true, may_promise: true };
 }
 
@@ -77,7 +81,12 @@ impl<C: Cluster> TxnClient<C> {
 
     /// Selects the replica from which snapshots and transactions read. Locks and writes always go to the leader.
     pub fn reading_from(self, replica: Replica) -> Self {
-        Self { sender: self.sender.reading_from(replica) }
+        Self { sender: self.sender.reading_from(ReadPolicy::Prefer(replica)) }
+    }
+
+    /// Like [`reading_from`](Self::reading_from), but spreads reads evenly over the leader and its followers.
+    pub fn reading_from_all(self) -> Self {
+        Self { sender: self.sender.reading_from(ReadPolicy::Mixed) }
     }
 
     /// Begins a transaction at a new timestamp. End it with [`Transaction::commit`] or [`Transaction::rollback`].
@@ -109,6 +118,8 @@ impl<C: Cluster> TxnClient<C> {
     /// transaction, so it should have no other side effects. The client backs off first, except after the first
     /// conflicts of a one-phase commit: stores let those transactions retry a hot key in the order of their age.
     ///
+    /// Every `Ok` commits, also `Ok(Err(…))`. To abort with an application's own error, use `client::Database`.
+    ///
     /// # Errors
     /// The first error that is not retryable, or [`Error::TimedOut`] if the retries outlast the client's timeout.
     /// Each call of the closure, and the commit, has a timeout of its own.
@@ -118,26 +129,19 @@ impl<C: Cluster> TxnClient<C> {
         mode: Mode,
         mut work: impl for<'t> FnMut(&'t mut Transaction<C>) -> Work<'t, T>,
     ) -> Result<T> {
-        let (mut budget, mut first_ts, mut immediate_retries) = (self.sender.budget(), None, IMMEDIATE_RETRIES);
+        let mut attempts = Attempts::new(self.clone(), mode);
         loop {
-            let mut txn = self.begin(mode).await?;
-            txn.task_id = *first_ts.get_or_insert(txn.start_ts());
-            let (done, has_lost) = match work(&mut txn).await {
-                Ok(value) => (txn.try_commit().await.map(|_| value), txn.has_lost_in_one_phase),
+            let mut txn = attempts.begin().await?;
+            match work(&mut txn).await {
+                Ok(value) => {
+                    if attempts.commit(txn).await? {
+                        return Ok(value);
+                    }
+                }
                 Err(error) => {
-                    budget.clean_up(&**self.sender.cluster(), Box::pin(txn.rollback())).await;
-                    (Err(error), false)
+                    attempts.roll_back(txn).await;
+                    attempts.back_off(error).await?;
                 }
-            };
-            match done {
-                Err(error) if has_lost && immediate_retries > 0 => {
-                    immediate_retries -= 1;
-                    budget.check(&**self.sender.cluster(), &error.to_string())?;
-                }
-                Err(error) if error.is_retryable() => {
-                    budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await?;
-                }
-                done => return done,
             }
         }
     }
@@ -166,9 +170,6 @@ impl Item for WithPrimary {
         self.mutation.key.len() + self.mutation.value.len() + self.primary_len
     }
 }
-
-/// A transaction that loses more often is not being queued by the store, and backs off.
-const IMMEDIATE_RETRIES: u32 = 3;
 
 /// How long the lock of a transaction counts without a sign of life.
 const LOCK_LIFE: Duration = Duration::from_secs(3);

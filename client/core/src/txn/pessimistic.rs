@@ -19,11 +19,12 @@ use super::blockers::Blocker;
 use super::buffer::Write;
 use super::locks::is_expired;
 use super::{HEARTBEAT_INTERVAL, LOCK_LIFE, Transaction, WithPrimary};
-use crate::Cluster;
-use crate::budget::Budget;
+use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
+use crate::oversize::Largest;
 use crate::scan::after;
 use crate::sender::Item;
+use crate::{Cluster, Event};
 
 /// How long a store queues a lock request. The client then checks whether the holder is alive, and asks again at once:
 /// stores detect deadlocks only among queued requests.
@@ -35,11 +36,13 @@ const SCANNED_LOCKS: u32 = 4096;
 impl<C: Cluster> Transaction<C> {
     /// Locks keys that the transaction does not hold yet, and adds them to its buffer.
     pub(super) async fn acquire(&mut self, wanted: Vec<Bytes>, return_values: bool) -> Result<()> {
+        let largest = Largest::check_keys(&wanted)?;
         let Some(first) = wanted.first() else { return Ok(()) };
         let primary = self.primary.clone().unwrap_or_else(|| first.clone());
         self.unconfirmed.extend(wanted.iter().cloned());
         let requested = self.request_locks(&primary, &wanted, return_values).await;
-        let mut values = requested.inspect_err(|_| self.release_unconfirmed())?;
+        let mut values =
+            requested.inspect_err(|_| self.release_unconfirmed()).map_err(|error| largest.explain(error))?;
         for key in wanted {
             self.unconfirmed.remove(&key);
             let value = values.remove(&key);
@@ -96,8 +99,12 @@ impl<C: Cluster> Transaction<C> {
                     None => return Err(Error::of_key(self.start_ts(), error)),
                 }
             }
+            let backs_off = !locks.is_empty() && waits && !has_waited;
+            if !backs_off {
+                self.sender().cluster().observe(Event::Retry(Reason::Lock));
+            }
             if !locks.is_empty() {
-                Box::pin(self.pass_holders(locks, &wanted, waits && !has_waited, &mut budget)).await?;
+                Box::pin(self.pass_holders(locks, &wanted, backs_off, &mut budget)).await?;
             }
             // Request all keys again: a lock of this attempt may be lost by now, and its value out of date.
         }

@@ -17,6 +17,7 @@ use super::locks::Fate;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
+use crate::oversize::{self, Largest};
 use crate::regions::Region;
 use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::Sender;
@@ -79,7 +80,9 @@ impl<C: Cluster> Snapshot<C> {
     /// # Errors
     /// [`Error::TimedOut`], or [`Error::Refused`], for example if the timestamp is below the GC safe point.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
-        self.get_within(&key.into(), &mut self.sender.budget()).await
+        let key = key.into();
+        oversize::check((&key, 0))?;
+        self.get_within(&key, &mut self.sender.budget()).await.map_err(|error| oversize::explain(error, (&key, 0)))
     }
 
     async fn get_within(&self, key: &Bytes, budget: &mut Budget) -> Result<Option<Bytes>> {
@@ -102,7 +105,9 @@ impl<C: Cluster> Snapshot<C> {
         &self,
         wanted: impl IntoIterator<Item = impl Into<Bytes>>,
     ) -> Result<BTreeMap<Bytes, Bytes>> {
-        self.batch_get_within(wanted.into_iter().map(Into::into).collect(), &mut self.sender.budget()).await
+        let keys: Vec<Bytes> = wanted.into_iter().map(Into::into).collect();
+        let largest = Largest::check_keys(&keys)?;
+        self.batch_get_within(keys, &mut self.sender.budget()).await.map_err(|error| largest.explain(error))
     }
 
     async fn batch_get_within(&self, mut left: Vec<Bytes>, budget: &mut Budget) -> Result<BTreeMap<Bytes, Bytes>> {

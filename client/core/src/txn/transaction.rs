@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 
 use super::buffer::{Buffer, Write};
+use super::read_set::ReadSet;
 use super::{Mode, Snapshot};
 use crate::error::{Error, Result};
 use crate::scan::Range;
@@ -33,6 +34,10 @@ pub struct Transaction<C> {
     pub(super) began: Duration,
     /// A pessimistic transaction holds the lock of every key in here.
     pub(super) buffer: Buffer,
+    /// Empty in an optimistic transaction, whose prewrite checks every key.
+    pub(super) read_set: ReadSet,
+    /// Neither `lock` nor `insert` exempts an earlier read from the check. Released programs rely on both.
+    pub(super) checks_every_read: bool,
     /// The primary key, once it is fixed. Always in the buffer.
     pub(super) primary: Option<Bytes>,
     /// The timestamp of the last pessimistic lock that it acquired; 0 without any.
@@ -60,6 +65,8 @@ impl<C: Cluster> Transaction<C> {
             mode,
             began,
             buffer,
+            read_set: ReadSet::default(),
+            checks_every_read: false,
             primary,
             for_update_ts,
             requested_ts,
@@ -99,7 +106,8 @@ impl<C: Cluster> Transaction<C> {
 
     /// Reads a key: the transaction's own write, or else the value at its start timestamp.
     ///
-    /// In a pessimistic transaction, base a read-modify-write on [`lock`](Self::lock), which returns the latest value.
+    /// If the transaction then writes the key, and another has written it since that timestamp, the commit fails with
+    /// [`Error::Conflict`]. A pessimistic transaction avoids that conflict by reading with [`lock`](Self::lock).
     ///
     /// # Errors
     /// Those of [`Snapshot::get`], as for all reads of a transaction.
@@ -107,7 +115,7 @@ impl<C: Cluster> Transaction<C> {
         let key = key.into();
         match self.buffer.written(&key) {
             Some(value) => Ok(value),
-            None => self.snapshot.get(key).await,
+            None => self.snapshot.get(key.clone()).await.inspect(|_| self.record_reads([key])),
         }
     }
 
@@ -123,12 +131,14 @@ impl<C: Cluster> Transaction<C> {
                 None => others.push(key),
             }
         }
-        own.extend(self.snapshot.batch_get(others).await?);
+        own.extend(self.snapshot.batch_get(others.clone()).await?);
+        self.record_reads(others);
         Ok(own)
     }
 
     /// Like [`Snapshot::scan`], with the writes that the transaction has made before this call.
     pub fn scan<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
+        self.record_scan(&range);
         let own = self.own(&range);
         overlay(self.snapshot.scan(range), own, false)
     }
@@ -138,6 +148,7 @@ impl<C: Cluster> Transaction<C> {
         &self,
         range: R,
     ) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
+        self.record_scan(&range);
         let own = self.own(&range);
         overlay(self.snapshot.scan_backwards(range), own, true)
     }
@@ -154,7 +165,7 @@ impl<C: Cluster> Transaction<C> {
     pub async fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         self.lock_for_write(&key).await?;
-        self.buffer.set(key, Write::Put(value.into()));
+        self.overwrite(key, Write::Put(value.into()));
         Ok(())
     }
 
@@ -171,6 +182,9 @@ impl<C: Cluster> Transaction<C> {
             return Err(Error::Exists { key });
         }
         self.lock_for_write(&key).await?;
+        if self.checks_every_read && self.buffer.written(&key).is_none() {
+            self.read_set.on_write(&key);
+        }
         self.buffer.insert(key, value.into());
         Ok(())
     }
@@ -179,8 +193,16 @@ impl<C: Cluster> Transaction<C> {
     pub async fn delete(&mut self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         self.lock_for_write(&key).await?;
-        self.buffer.set(key, Write::Delete);
+        self.overwrite(key, Write::Delete);
         Ok(())
+    }
+
+    fn overwrite(&mut self, key: Bytes, write: Write) {
+        // After its first write of a key, the transaction reads its own value.
+        if self.mode.is_pessimistic && self.buffer.written(&key).is_none() {
+            self.read_set.on_write(&key);
+        }
+        self.buffer.set(key, write);
     }
 
     async fn lock_for_write(&mut self, key: &Bytes) -> Result<()> {
@@ -204,6 +226,9 @@ impl<C: Cluster> Transaction<C> {
         let new: Vec<Bytes> = keys.iter().filter(|key| !self.buffer.contains(key)).cloned().collect();
         if self.mode.is_pessimistic {
             self.acquire(new, true).await?;
+            if !self.checks_every_read {
+                self.read_set.on_refresh(&keys);
+            }
         } else {
             let mut values = self.snapshot.batch_get(new.clone()).await?;
             for key in new {

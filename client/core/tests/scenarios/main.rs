@@ -4,11 +4,12 @@
 //! | command | |
 //! |---|---|
 //! | `split KEY`, `transfer KEY STORE`, `move KEY FROM TO` | the region of a key changes. There is one at first, on the stores 1 to 3, and store 1 leads |
-//! | `store ID up\|dead\|behind\|near` | one that is behind knows of no change from then on |
+//! | `store ID up\|dead\|down\|behind\|near` | the scheduler reports one that is down; one that is behind knows of no change from then on |
 //! | `refuse STORE WHY [times=N]` | its next answers are `busy`, `no-leader`, `too-large`, `not-ready`, `no-region`, `other-store`, or name a store as the leader |
 //! | `scheduler up\|dead\|behind`, `pass SECONDS` | |
 //! | `get KEY`, `batch-get KEY…`, `scan FROM TO`, `scan-back FROM TO`, `swap KEY`, `regions FROM TO`, `warm-up` | the client, which has ten seconds for each. The keys are the letters |
 //! | `read-from leader\|follower\|nearest\|stale` | |
+//! | `events` | the events since the last such command |
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p client-core --test scenarios` writes all outputs anew: read the difference.
 
@@ -70,6 +71,7 @@ impl Runner for Story {
         let words: Vec<&str> = std::iter::from_fn(|| arguments.next_pos()).collect();
         let world = self.sender.cluster();
         match (command.name.as_str(), &words[..]) {
+            ("events", []) => return Ok(world.take_events()),
             ("read-from", ["leader"]) => self.replica = Replica::Leader,
             ("read-from", ["follower"]) => self.replica = Replica::Follower,
             ("read-from", ["nearest"]) => self.replica = Replica::Nearest,

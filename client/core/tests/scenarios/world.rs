@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
-use client_core::{Answer, Call, Cluster, Located, Unreachable};
+use client_core::{Answer, Call, Cluster, Event, Located, Unreachable};
 use kv_types::codec::encode_bound;
 use proto::errorpb;
 use proto::kvrpcpb::{BatchGetResponse, Context, GetResponse, KvPair, RawCasResponse, ScanResponse};
@@ -30,6 +30,8 @@ struct State {
     behind: BTreeMap<u64, Vec<Located>>,
     dead: BTreeSet<u64>,
     near: BTreeSet<u64>,
+    reported_down: BTreeSet<u64>,
+    events: BTreeMap<String, u32>,
     refusals: BTreeMap<u64, VecDeque<errorpb::Error>>,
     now: Duration,
     told: String,
@@ -72,6 +74,10 @@ impl World {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap()
+    }
+
+    pub fn take_events(&self) -> String {
+        std::mem::take(&mut self.state().events).iter().map(|(event, count)| format!("{event}: {count}\n")).collect()
     }
 
     pub fn take_told(&self) -> String {
@@ -128,7 +134,8 @@ impl State {
 
     fn set(&mut self, who: u64, how: &str) -> Result<()> {
         match how {
-            "up" => _ = (self.dead.remove(&who), self.behind.remove(&who)),
+            "up" => _ = (self.dead.remove(&who), self.behind.remove(&who), self.reported_down.remove(&who)),
+            "down" => _ = (self.dead.insert(who), self.reported_down.insert(who)),
             "dead" => _ = self.dead.insert(who),
             "near" => _ = self.near.insert(who),
             "behind" => _ = self.behind.insert(who, self.regions.clone()),
@@ -237,6 +244,14 @@ impl Cluster for World {
 
     fn is_near(&self, store: u64) -> bool {
         self.state().near.contains(&store)
+    }
+
+    async fn down_stores(&self) -> Vec<u64> {
+        self.state().reported_down.iter().copied().collect()
+    }
+
+    fn observe(&self, event: Event) {
+        *self.state().events.entry(format!("{event:?}")).or_default() += 1;
     }
 
     fn now(&self) -> Duration {

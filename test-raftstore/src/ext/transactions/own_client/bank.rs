@@ -13,7 +13,8 @@ pub(super) async fn transfer(process: &mut Process, workload: &Workload) {
     let Ok(mut txn) = begin(process).await else { return };
     let start_ts = txn.start_ts();
     let keys = workload.two_accounts(&mut process.rng);
-    let Ok(values) = read(process, &mut txn, &keys).await else { return txn.rollback().await };
+    let locks = txn.mode().is_pessimistic && process.rng.chance(500);
+    let Ok(values) = read(process, &mut txn, &keys, locks).await else { return txn.rollback().await };
     for (key, value) in transfer_between(&keys, &values, start_ts, &mut process.rng) {
         if txn.put(key.clone(), value.clone()).await.is_err() {
             return txn.rollback().await;
@@ -26,10 +27,10 @@ pub(super) async fn transfer(process: &mut Process, workload: &Workload) {
     let _recorded = commit(process, txn).await;
 }
 
-/// Reads what is to be written; a pessimistic transaction locks it.
-async fn read(process: &Process, txn: &mut Transaction<World>, keys: &[Bytes]) -> Result<Values, Error> {
+/// Reads what is to be written. Neither way of reading may lose an update.
+async fn read(process: &Process, txn: &mut Transaction<World>, keys: &[Bytes], locks: bool) -> Result<Values, Error> {
     let start_ts = txn.start_ts();
-    let (found, ts) = match txn.mode().is_pessimistic {
+    let (found, ts) = match locks {
         true => (txn.lock(keys.to_vec()).await?, txn.locked_as_of()),
         false => (txn.batch_get(keys.to_vec()).await?, start_ts),
     };
@@ -38,7 +39,7 @@ async fn read(process: &Process, txn: &mut Transaction<World>, keys: &[Bytes]) -
     let values: Values = keys.iter().map(|key| (key.clone(), found.get(key).cloned())).collect();
     for (key, value) in &values {
         record.reads.push(Read { key: key.clone(), value: value.clone(), ts });
-        if txn.mode().is_pessimistic {
+        if locks {
             record.holds.insert(key.clone(), ts);
         }
     }

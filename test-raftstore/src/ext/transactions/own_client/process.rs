@@ -80,7 +80,11 @@ impl Process {
     }
 
     pub(crate) fn transactions(&self) -> TxnClient<World> {
-        TxnClient::new(self.sender.clone()).reading_from(self.replica)
+        let client = TxnClient::new(self.sender.clone());
+        match self.replica {
+            Replica::Follower if self.client.is_multiple_of(2) => client.reading_from_all(),
+            replica => client.reading_from(replica),
+        }
     }
 
     /// When the process dies during its next piece of work.

@@ -112,7 +112,7 @@ async fn rush(process: &mut Process, keys: &[Bytes]) {
 #[derive(Clone, Copy)]
 enum Calls {
     Random,
-    /// Optimistic, and with one-phase commit where the regions allow it.
+    /// Mostly optimistic, and with one-phase commit where the regions allow it.
     ReadAndWrite,
 }
 
@@ -120,7 +120,7 @@ enum Calls {
 async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
     let mode = match calls {
         Calls::Random => draw_mode(&mut process.rng),
-        Calls::ReadAndWrite => Mode::OPTIMISTIC,
+        Calls::ReadAndWrite => Mode { is_pessimistic: process.rng.chance(150), ..Mode::OPTIMISTIC },
     };
     let (client, desk) = (process.transactions(), process.desk.clone());
     let (began, last) = (desk.history().stamp(), std::cell::Cell::new(None));
@@ -171,13 +171,15 @@ struct Model<'a> {
     /// What `lock` has returned for keys that were not written.
     locked: Values,
     must_be_new: BTreeSet<Bytes>,
+    /// Keys whose last read came from the snapshot. Overwriting one must not lose another transaction's write.
+    read_at_start: BTreeSet<Bytes>,
     values_written: u64,
 }
 
 impl<'a> Model<'a> {
     fn new(process: &'a mut Process, keys: &'a [Bytes], start_ts: u64) -> Self {
-        let (written, locked, must_be_new, values_written) = Default::default();
-        Self { process, keys, start_ts, written, locked, must_be_new, values_written }
+        let (written, locked, must_be_new, read_at_start, values_written) = Default::default();
+        Self { process, keys, start_ts, written, locked, must_be_new, read_at_start, values_written }
     }
 
     async fn make_calls(&mut self, txn: &mut Transaction<World>) {
@@ -278,6 +280,7 @@ impl<'a> Model<'a> {
     async fn lock(&mut self, txn: &mut Transaction<World>, wanted: Vec<Bytes>) {
         let Some(found) = self.counted("lock", txn.lock(wanted.clone()).await) else { return };
         for key in wanted {
+            self.read_at_start.remove(&key);
             let value = found.get(&key).cloned();
             if let Some(promised) = self.written.get(&key).or(self.locked.get(&key)) {
                 require!(
@@ -355,7 +358,7 @@ impl<'a> Model<'a> {
     }
 
     /// A read of the transaction's snapshot, with its own writes applied.
-    fn saw(&self, key: &Bytes, value: Option<Bytes>) {
+    fn saw(&mut self, key: &Bytes, value: Option<Bytes>) {
         match self.written.get(key) {
             Some(own) => {
                 require!(
@@ -368,7 +371,10 @@ impl<'a> Model<'a> {
                     own.show()
                 )
             }
-            None => self.record_read(key, value, self.start_ts),
+            None => {
+                self.read_at_start.insert(key.clone());
+                self.record_read(key, value, self.start_ts);
+            }
         }
     }
 
@@ -385,6 +391,9 @@ impl<'a> Model<'a> {
     fn wrote(&mut self, txn: &Transaction<World>, key: Bytes, value: Option<Bytes>) {
         self.hold(txn, &key);
         let mut history = self.process.desk.history();
+        if self.read_at_start.remove(&key) && !self.must_be_new.contains(&key) {
+            history.of(self.start_ts).holds.insert(key.clone(), self.start_ts);
+        }
         let writes = &mut history.of(self.start_ts).writes;
         // A key that is inserted and deleted again gets no version.
         match value.is_none() && self.must_be_new.contains(&key) {
