@@ -9,6 +9,7 @@ use proto::metapb::StoreLabel;
 use security::Security;
 use slog::Logger;
 
+use crate::counters::Counters;
 use crate::discovery::Endpoints;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
@@ -26,7 +27,6 @@ const SLOW_DISK_GRACE: Duration = Duration::from_secs(25);
 ///
 /// ```no_run
 /// # async fn example(client: client::Client) -> Result<(), client::CallError> {
-/// use bytes::Bytes;
 /// use tokio_stream::StreamExt;
 ///
 /// let raw = client.raw();
@@ -38,8 +38,7 @@ const SLOW_DISK_GRACE: Duration = Duration::from_secs(25);
 ///     println!("already owned by {:?}", swap.previous);
 /// }
 ///
-/// // All keys with the prefix `user/`: `0` is the byte after `/`.
-/// let mut users = Box::pin(raw.scan(Bytes::from("user/")..Bytes::from("user0")));
+/// let mut users = Box::pin(raw.scan(client::KeyRange::prefix("user/")));
 /// while let Some((key, value)) = users.try_next().await? {
 ///     println!("{key:?} = {value:?}");
 /// }
@@ -112,7 +111,8 @@ pub type Transaction = client_core::Transaction<Stores>;
 /// ```
 pub type Snapshot = client_core::Snapshot<Stores>;
 
-/// A client of a cluster, and the entry point of this [crate]. Clones share their connections and region cache.
+/// The complete interface to a cluster, below [`Database`](crate::Database). Clones share their connections and region
+/// cache.
 ///
 /// It works on the data outside all keyspaces (API V1). [`in_keyspace`](Self::in_keyspace) returns one for a keyspace.
 #[derive(Clone)]
@@ -227,6 +227,11 @@ impl Client {
         let found = stores.scheduler().get_region_by_id(id).await?.and_then(located);
         regions.learn(found.clone(), stores.now(), stores.random());
         Ok(found)
+    }
+
+    /// The cache hits, reloads and retries of this client and its clones so far.
+    pub fn counters(&self) -> Counters {
+        self.sender.cluster().counters.read()
     }
 
     pub(crate) fn sender(&self) -> &Sender<Stores> {

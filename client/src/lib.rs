@@ -1,44 +1,42 @@
 //! The asynchronous Rust client of tinykv-rs, a distributed, transactional key-value store.
 //!
-//! Start a cluster with `tinykv up`, and connect a [`Client`] to its schedulers:
+//! Start a cluster with `tinykv up`, and connect a [`Database`] to its schedulers:
 //!
 //! ```no_run
-//! use client::{CallError, Client, Mode, Transaction};
+//! use client::Database;
+//!
+//! type Error = Box<dyn std::error::Error + Send + Sync>;
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let log = slog::Logger::root(slog::Discard, slog::o!());
-//!     let client = Client::connect(vec!["127.0.0.1:2379".to_owned()], log).await?;
-//!
-//!     let raw = client.raw();
-//!     raw.put("hello", "world").await?;
-//!     assert_eq!(raw.get("hello").await?.as_deref(), Some(&b"world"[..]));
-//!
-//!     match client.transactions().transact(Mode::PESSIMISTIC, |txn| Box::pin(book(txn))).await {
-//!         Ok(true) => println!("booked"),
-//!         Ok(false) => println!("a seat is taken"),
-//!         Err(CallError::Undetermined(cause)) => println!("check the booking: {cause}"),
-//!         Err(error) => return Err(error.into()),
+//! async fn main() -> Result<(), Error> {
+//!     let db = Database::connect("127.0.0.1:2379").await?;
+//!     book(&db, &["seat/1", "seat/2"], "alice").await?;
+//!     for (seat, guest) in db.snapshot().await?.scan_prefix("seat/").collect().await? {
+//!         println!("{seat:?} is booked for {guest:?}");
 //!     }
-//!
-//!     // Wait until committed transactions have released their locks.
-//!     client.finish_commits().await;
+//!     db.finish_commits().await;
 //!     Ok(())
 //! }
 //!
-//! /// Books both seats or neither.
-//! async fn book(txn: &mut Transaction) -> Result<bool, CallError> {
-//!     let taken = txn.lock(["seat/1", "seat/2"]).await?;
-//!     if !taken.is_empty() {
-//!         return Ok(false);
-//!     }
-//!     txn.put("seat/1", "alice").await?;
-//!     txn.put("seat/2", "bob").await?;
-//!     Ok(true)
+//! /// Books all seats or none.
+//! async fn book(db: &Database, seats: &[&str], guest: &str) -> Result<(), Error> {
+//!     db.transact(async |txn| {
+//!         for seat in seats {
+//!             if txn.get(seat).await?.is_some() {
+//!                 return Err(format!("{seat} is taken").into());
+//!             }
+//!             txn.put(seat, guest).await?;
+//!         }
+//!         Ok(())
+//!     })
+//!     .await
 //! }
 //! ```
 //!
 //! # The interface
+//!
+//! [`Database`] has what most applications need. It is built on [`Client`], which takes keys and values as [`Bytes`]
+//! without copying them, returns scans as streams, logs to `slog`, and has the remaining calls:
 //!
 //! | Call | Returns | Purpose |
 //! |---|---|---|
@@ -48,16 +46,13 @@
 //! | [`Client::maintenance`] | [`Maintenance`] | Lock resolution, garbage collection and flashback |
 //! | [`Client::scheduler`] | [`SchedulerClient`] | Metadata and administration, at the scheduler (PD in TiKV) |
 //!
-//! Keys and values are [`Bytes`](bytes::Bytes). Raw and transactional data are separate, even under the same key. The
-//! client runs on tokio. Its clones share their connections, so connect once per process.
-//!
-//! The examples also use the crates `slog`, `bytes`, and `tokio-stream` to consume a scan. Add them to your manifest.
+//! Raw and transactional data are separate, even under the same key. The client runs on tokio.
 //!
 //! # Errors
 //!
 //! | Type | Returned by |
 //! |---|---|
-//! | [`CallError`] | Reads, writes, transactions, change feeds, maintenance and safe point holds |
+//! | [`CallError`] | All calls of [`Database`]; reads, writes, transactions, change feeds, maintenance and safe point holds |
 //! | [`Error`] | [`Client::connect`], [`Client::in_keyspace`], [`Client::set_location`], and the calls of [`SchedulerClient`] |
 //! | [`TlsError`] | [`Security::open`], which loads certificates |
 //!
@@ -139,7 +134,10 @@ mod cluster_health;
 #[cfg(not(without_compat))]
 mod compat;
 mod connection;
+mod counters;
+mod database;
 mod discovery;
+mod down_stores;
 mod error;
 mod etcd;
 mod features;
@@ -167,6 +165,7 @@ mod store_stream;
 mod stores;
 mod timestamps;
 
+pub use bytes::Bytes;
 pub use change_feed::ChangeFeed;
 pub use client_core::bulk;
 pub use client_core::feed::{Change, Changes};
@@ -174,6 +173,8 @@ pub use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint}
 pub use client_core::txn::Mode;
 pub use client_core::{Error as CallError, KeyRange, Located, Pair, RawEntry, Replica, Swapped};
 pub use cluster::{Client, RawClient, Snapshot, Transaction, TxnClient};
+pub use counters::Counters;
+pub use database::{Database, Raw, Scan, Txn, View};
 pub use discovery::Endpoints;
 pub use error::{Error, Result};
 pub use maintenance::Maintenance;

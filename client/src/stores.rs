@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
-use client_core::{Answer, Call, Cluster, Located, Unreachable};
+use client_core::{Answer, Call, Cluster, Event, Located, Unreachable};
 use proto::Extended;
 use proto::codec::{self, Codec};
 use proto::extpb::{RawWriteExt, WriteId};
@@ -29,6 +29,8 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 
 use crate::BoxFuture;
+use crate::counters::SharedCounters;
+use crate::down_stores::DownStores;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
 use crate::session_clock::SessionClock;
@@ -54,6 +56,8 @@ pub struct Stores {
     /// Each running background commit holds a receiver.
     commits: watch::Sender<()>,
     began: Instant,
+    down: DownStores,
+    pub(crate) counters: SharedCounters,
 }
 
 // Part of the released API. The compiler does not infer them because of `reloading`, which guards no data.
@@ -73,6 +77,8 @@ impl Stores {
             commits,
             waits_for_transfers,
             began: Instant::now(),
+            down: DownStores::default(),
+            counters: SharedCounters::default(),
         }
     }
 
@@ -327,6 +333,14 @@ impl Cluster for Stores {
         let is_there = |store: &Store| place.iter().all(|label| store.labels.contains(label));
         !place.is_empty()
             && self.directory.read().unwrap_or_else(PoisonError::into_inner).get(&store).is_some_and(is_there)
+    }
+
+    async fn down_stores(&self) -> Vec<u64> {
+        self.down.get(&self.scheduler).await
+    }
+
+    fn observe(&self, event: Event) {
+        self.counters.add(event);
     }
 
     fn now(&self) -> Duration {

@@ -20,7 +20,7 @@ type Section = (&'static str, usize);
 /// A page counts towards the first of these directories that contains it.
 const SECTIONS: [Section; 8] = [
     ("docs/start/", 4_000),
-    ("docs/use/", 8_900),
+    ("docs/use/", 9_700),
     ("docs/operate/", 24_700),
     ("docs/reference/", 22_800),
     ("docs/internals/", 17_600),

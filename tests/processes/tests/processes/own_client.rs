@@ -2,7 +2,12 @@
 
 mod bad_network;
 mod commits;
+mod database;
+mod examples;
+mod lost_updates;
+mod oversize;
 mod progress;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
