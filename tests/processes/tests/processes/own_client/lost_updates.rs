@@ -102,7 +102,7 @@ async fn the_old_values_may_exceed_the_size_of_a_response() {
         let mut txn = client.begin(Mode::PESSIMISTIC).await.unwrap();
         assert!(txn.batch_get(keys).await.is_err());
         if is_changed {
-            client.load([("d".into(), None)]).await.unwrap();
+            client.load([("d".into(), Some(vec![1; 900_000].into()))]).await.unwrap();
         }
         for key in keys {
             txn.get(key).await.unwrap();
