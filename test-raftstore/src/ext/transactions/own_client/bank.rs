@@ -21,7 +21,7 @@ pub(super) async fn transfer(process: &mut Process, workload: &Workload) {
         }
         let mut history = process.desk.history();
         let record = history.of(start_ts);
-        record.holds.entry(key.clone()).or_insert(start_ts);
+        record.holds.entry(key.clone()).or_insert(start_ts.max(txn.locked_as_of()));
         record.writes.insert(key, Some(value));
     }
     let _recorded = commit(process, txn).await;

@@ -90,6 +90,9 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
         0..85 => {
             let is_pessimistic = txn.mode().is_pessimistic;
             let committed = commit(model.process, txn).await;
+            if committed.is_ok() {
+                model.process.desk.history().of(model.start_ts).reads.append(&mut model.overwritten);
+            }
             model.check_inserts(&committed, is_pessimistic).await;
         }
         85..99 => {
@@ -171,15 +174,17 @@ struct Model<'a> {
     /// What `lock` has returned for keys that were not written.
     locked: Values,
     must_be_new: BTreeSet<Bytes>,
-    /// Keys whose last read came from the snapshot. Overwriting one must not lose another transaction's write.
-    read_at_start: BTreeSet<Bytes>,
+    /// The values of the keys whose last read came from the snapshot.
+    read_at_start: Values,
+    /// Those that were then overwritten. If the commit succeeds, each was still current when its key was locked.
+    overwritten: Vec<Read>,
     values_written: u64,
 }
 
 impl<'a> Model<'a> {
     fn new(process: &'a mut Process, keys: &'a [Bytes], start_ts: u64) -> Self {
-        let (written, locked, must_be_new, read_at_start, values_written) = Default::default();
-        Self { process, keys, start_ts, written, locked, must_be_new, read_at_start, values_written }
+        let (written, locked, must_be_new, read_at_start, overwritten, values_written) = Default::default();
+        Self { process, keys, start_ts, written, locked, must_be_new, read_at_start, overwritten, values_written }
     }
 
     async fn make_calls(&mut self, txn: &mut Transaction<World>) {
@@ -372,7 +377,7 @@ impl<'a> Model<'a> {
                 )
             }
             None => {
-                self.read_at_start.insert(key.clone());
+                self.read_at_start.insert(key.clone(), value.clone());
                 self.record_read(key, value, self.start_ts);
             }
         }
@@ -389,11 +394,11 @@ impl<'a> Model<'a> {
     }
 
     fn wrote(&mut self, txn: &Transaction<World>, key: Bytes, value: Option<Bytes>) {
-        self.hold(txn, &key);
-        let mut history = self.process.desk.history();
-        if self.read_at_start.remove(&key) && !self.must_be_new.contains(&key) {
-            history.of(self.start_ts).holds.insert(key.clone(), self.start_ts);
+        let ts = self.hold(txn, &key);
+        if let Some(value) = self.read_at_start.remove(&key).filter(|_| !self.must_be_new.contains(&key)) {
+            self.overwritten.push(Read { key: key.clone(), value, ts });
         }
+        let mut history = self.process.desk.history();
         let writes = &mut history.of(self.start_ts).writes;
         // A key that is inserted and deleted again gets no version.
         match value.is_none() && self.must_be_new.contains(&key) {
