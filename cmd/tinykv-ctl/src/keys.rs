@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use program::time::Moment;
 use server::config::Millis;
-use server::ctl::{Cell, Ctl, Error, Output, Result, escape, unescape};
+use server::ctl::{Cell, Ctl, Output, Result, escape, unescape};
 
 use crate::durations;
-
-/// A smaller timestamp is in the first hours of 1970, so the number is a duration without its unit.
-const OLDEST_TIMESTAMP: u64 = 1 << 42;
+use crate::flashback::Flashback;
+use crate::key_range::KeyRange;
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Raw {
@@ -38,14 +38,23 @@ pub enum Raw {
 #[derive(Subcommand, Clone, Debug)]
 pub enum Txn {
     /// Prints the latest committed value of a key. Exits with 1 if the key does not exist.
-    Get { key: String },
+    Get {
+        key: String,
+        #[command(flatten)]
+        time: ReadTime,
+    },
     /// Writes a value in its own transaction, and prints the commit timestamp.
     Put { key: String, value: String },
     /// Deletes a key in its own transaction, and prints the commit timestamp. For a prefix or a range, use
     /// `tinykv delete`.
     Delete { key: String },
     /// Lists the key-value pairs of a range from one snapshot, in key order.
-    Scan(Pairs),
+    Scan {
+        #[command(flatten)]
+        pairs: Pairs,
+        #[command(flatten)]
+        time: ReadTime,
+    },
     /// Inspects the locks of running and abandoned transactions.
     #[command(subcommand)]
     Lock(Lock),
@@ -53,16 +62,7 @@ pub enum Txn {
     ///
     /// The range's regions reject reads and writes until it finishes. Transactions that hold locks in the range are
     /// rolled back.
-    Flashback {
-        /// A timestamp, as `txn put` and `txn mvcc` print them, or an age such as 10m.
-        to: String,
-        /// The start of the range, inclusive.
-        #[arg(default_value = "")]
-        start: String,
-        /// The end of the range, exclusive; empty means unbounded.
-        #[arg(default_value = "")]
-        end: String,
-    },
+    Flashback(Flashback),
     /// Prints a key's lock, versions and rollback records. Exits with 1 if it has none.
     Mvcc { key: String },
 }
@@ -110,13 +110,17 @@ pub enum Gc {
 }
 
 #[derive(Args, Clone, Debug)]
+pub struct ReadTime {
+    /// Read the data as it was at this time: an age such as 5m, a UTC time such as 2026-01-31T12:00:00Z, or a cluster
+    /// timestamp.
+    #[arg(long, value_name = "TIME", default_value = "now")]
+    at: Moment,
+}
+
+#[derive(Args, Clone, Debug)]
 pub struct Range {
-    /// The start of the range, inclusive.
-    #[arg(default_value = "")]
-    start: String,
-    /// The end of the range, exclusive; empty means unbounded.
-    #[arg(default_value = "")]
-    end: String,
+    #[command(flatten)]
+    keys: KeyRange,
     /// The maximum number of rows to print.
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: u32,
@@ -147,8 +151,9 @@ impl Raw {
                 ctl.delete(unescape(&key)?).await?;
                 Some(Output::words("ok"))
             }
-            Self::Scan { pairs: Pairs { range: Range { start, end, limit }, keys_only }, tsv } => {
-                let pairs = ctl.scan(unescape(&start)?, unescape(&end)?, limit, keys_only).await?;
+            Self::Scan { pairs: Pairs { range: Range { keys, limit }, keys_only }, tsv } => {
+                let (start, end) = keys.bounds()?;
+                let pairs = ctl.scan(start, end, limit, keys_only).await?;
                 Some(if tsv { Output::tab_separated(&pairs, keys_only) } else { Output::pairs(&pairs, keys_only) })
             }
         })
@@ -157,35 +162,24 @@ impl Raw {
 
 impl Txn {
     pub fn only_looks(&self) -> bool {
-        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Flashback { .. })
+        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Flashback(_))
     }
 
-    pub async fn run(self, ctl: &Ctl) -> Result<Option<Output>> {
+    /// `keyspace` is the name of the connection's keyspace.
+    pub async fn run(self, ctl: &Ctl, keyspace: Option<&str>) -> Result<Option<Output>> {
         Ok(match self {
-            Self::Get { key } => ctl.txn_get(unescape(&key)?).await?.map(|value| shown(&key, &value)),
+            Self::Get { key, time } => ctl.txn_get_at(unescape(&key)?, time.at).await?.map(|value| shown(&key, &value)),
             Self::Put { key, value } => Some(committed(ctl.txn_put(unescape(&key)?, unescape(&value)?).await?)),
             Self::Delete { key } => Some(committed(ctl.txn_delete(unescape(&key)?).await?)),
-            Self::Flashback { to, start, end } => {
-                let version = match (to.parse::<u64>(), program::parse_duration(&to)) {
-                    (Ok(..OLDEST_TIMESTAMP), _) => {
-                        return Err(Error::Setting(format!(
-                            "{to} is too small for a timestamp; add a unit, as in {to}m"
-                        )));
-                    }
-                    (Ok(timestamp), _) => timestamp,
-                    (_, Ok(time)) => ctl.ago(time).await?,
-                    (_, Err(error)) => {
-                        return Err(Error::Setting(format!("neither a timestamp nor a duration: {error}")));
-                    }
-                };
-                Some(committed(ctl.txn_flashback(version, unescape(&start)?, unescape(&end)?).await?))
-            }
-            Self::Scan(Pairs { range: Range { start, end, limit }, keys_only }) => {
-                let pairs = ctl.txn_scan(unescape(&start)?, unescape(&end)?, limit, keys_only).await?;
+            Self::Flashback(flashback) => Some(committed(flashback.run(ctl, keyspace).await?)),
+            Self::Scan { pairs: Pairs { range: Range { keys, limit }, keys_only }, time } => {
+                let (start, end) = keys.bounds()?;
+                let pairs = ctl.txn_scan_at(start, end, limit, keys_only, time.at).await?;
                 Some(Output::pairs(&pairs, keys_only))
             }
-            Self::Lock(Lock::List(Range { start, end, limit })) => {
-                Some(ctl.txn_locks(unescape(&start)?, unescape(&end)?, limit as usize).await?)
+            Self::Lock(Lock::List(Range { keys, limit })) => {
+                let (start, end) = keys.bounds()?;
+                Some(ctl.txn_locks(start, end, limit as usize).await?)
             }
             Self::Mvcc { key } => ctl.txn_mvcc(unescape(&key)?).await?,
         })
@@ -204,7 +198,7 @@ impl Gc {
                 let done = ctl.advance_safe_point(keep.duration(), Duration::ZERO).await?;
                 let (safe_point, locks) = (done.safe_point, done.locks);
                 let mut told = format!("safe point {safe_point}; locks of older transactions resolved: {locks}");
-                let mut facts = vec![("safe point", safe_point.into()), ("removed locks", locks.into())];
+                let mut facts = vec![("safe point", Cell::timestamp(safe_point)), ("removed locks", locks.into())];
                 if let Some(service) = done.held_back_by {
                     told += &format!(
                         "\n`{service}` holds the safe point back; see `tinykv-ctl gc status`, and use `tinykv-ctl gc \
@@ -221,7 +215,7 @@ impl Gc {
                     false => ctl.hold_gc(&name, ts, ttl.duration()).await?,
                 };
                 let told = format!("`{name}` keeps timestamp {ts} and later readable for {ttl}");
-                Ok(Output::Words(told, vec![("keeps versions from", ts.into())]))
+                Ok(Output::Words(told, vec![("keeps versions from", Cell::timestamp(ts))]))
             }
             Self::Remove { service, global } => {
                 match global {
@@ -235,7 +229,7 @@ impl Gc {
 }
 
 fn committed(commit_ts: u64) -> Output {
-    Output::Words(commit_ts.to_string(), vec![("commit ts", commit_ts.into())])
+    Output::Words(commit_ts.to_string(), vec![("commit ts", Cell::timestamp(commit_ts))])
 }
 
 /// A value alone, so that scripts can take it as it is.

@@ -5,7 +5,9 @@
 
 mod can_stop;
 mod durations;
+mod flashback;
 mod folders;
+mod key_range;
 mod keys;
 mod keyspaces;
 mod regions;
@@ -293,7 +295,10 @@ async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl:
         Command::Keyspace(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Scheduler(command) => command.run(cluster).await.map(Some),
         Command::Raw(command) => command.run(cluster.connect().await?).await,
-        Command::Txn(command) => command.run(cluster.connect().await?).await,
+        Command::Txn(command) => {
+            let keyspace = cluster.keyspace.clone();
+            command.run(cluster.connect().await?, keyspace.as_deref()).await
+        }
         Command::Gc(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Raft(command) => command.run().map(Some),
         Command::Quarantine(command) => command.run().map(Some),

@@ -11,10 +11,10 @@ mod output;
 mod pairs;
 mod range_deletion;
 mod range_keys;
+mod read_time;
 mod resume;
 mod shell;
 mod text;
-mod time;
 mod up;
 mod value_file;
 mod watch;
@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use client::{Client, Endpoints};
-use program::Target;
+use program::{Target, time};
 use security::{CertificateFlags, Security, Settings};
 
 use crate::error::{Error, Result};

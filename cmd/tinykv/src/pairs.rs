@@ -5,14 +5,16 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Client, Mode, Pair, Transaction};
+use client::{CallError, Client, Mode, Pair, Snapshot, Transaction};
 use futures_util::{Stream, StreamExt, TryStreamExt};
+pub use program::end_of_prefix;
 
 use crate::error::{Error, Result};
 use crate::outcome::Outcome;
 use crate::output::print;
 use crate::range_deletion::{RangeDeletion, SELECTORS};
 use crate::range_keys::{self, Bounds};
+use crate::read_time::ReadTime;
 use crate::text::{bytes_of, range, readable, value_of};
 use crate::{value_file, wildcard};
 
@@ -27,6 +29,8 @@ pub struct Keys {
 pub struct Get {
     #[command(flatten)]
     keys: Keys,
+    #[command(flatten)]
+    time: ReadTime,
     /// Print a JSON object on a line for each key.
     #[arg(long)]
     json: bool,
@@ -70,6 +74,8 @@ pub struct Scan {
     /// Scan the keys with this prefix instead of a range.
     #[arg(long, value_parser = bytes_of, conflicts_with = "from")]
     prefix: Option<Bytes>,
+    #[command(flatten)]
+    time: ReadTime,
     /// Scan in descending key order.
     #[arg(long)]
     reverse: bool,
@@ -162,6 +168,16 @@ impl Scan {
         (self.keys_only || self.count) && !self.reverse
     }
 
+    async fn read_snapshot(&self, snapshot: &Snapshot) -> Result<Outcome> {
+        if self.can_skip_values() {
+            self.read(snapshot.scan_keys(self.range()).map_ok(|key| (key, Bytes::new()))).await
+        } else if self.reverse {
+            self.read(snapshot.scan_backwards(self.range())).await
+        } else {
+            self.read(snapshot.scan(self.range())).await
+        }
+    }
+
     async fn read(&self, pairs: impl Stream<Item = Result<Pair, CallError>>) -> Result<Outcome> {
         if self.count {
             return Ok(Outcome::Count(range_keys::count(pairs).await?));
@@ -176,29 +192,28 @@ impl Scan {
     }
 }
 
-/// The first key after all keys with this prefix, if there is one.
-pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
-    let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;
-    Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
-}
-
 impl Operation {
     /// Runs on raw data, or in a transaction of its own.
     pub async fn run(&self, client: &Client, api: Api) -> Result<Outcome> {
         self.check(api)?;
-        if let Self::Scan(scan) = self
-            && scan.can_skip_values()
-        {
-            let keys = range_keys::list(client, api, scan.range()).await?;
-            return scan.read(keys.map_ok(|key| (key, Bytes::new()))).await;
+        match self {
+            _ if api == Api::Raw => self.run_raw(client).await,
+            Self::Get(Get { keys: Keys { keys }, time, .. }) => {
+                Ok(Outcome::values(keys, &time.snapshot(client).await?.batch_get(keys.clone()).await?))
+            }
+            Self::Scan(scan) => scan.read_snapshot(&scan.time.snapshot(client).await?).await,
+            Self::Put { .. } | Self::Delete(_) | Self::Lock(_) => {
+                let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
+                let outcome = self.run_in(&mut txn).await?;
+                txn.commit().await?;
+                Ok(outcome)
+            }
         }
-        if api == Api::Raw {
-            return self.run_raw(client).await;
-        }
-        let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
-        let outcome = self.run_in(&mut txn).await?;
-        txn.commit().await?;
-        Ok(outcome)
+    }
+
+    /// Whether it has `--at`.
+    pub fn has_read_time(&self) -> bool {
+        matches!(self, Self::Get(Get { time, .. }) | Self::Scan(Scan { time, .. }) if time.is_set())
     }
 
     /// Rejects what this kind of data does not support.
@@ -208,6 +223,9 @@ impl Operation {
                 Err(Error::Usage("only raw keys can expire; pass --raw, or run `use raw` in the shell".to_owned()))
             }
             (Self::Lock(_), Api::Raw) => Err(Error::Usage("the raw API has no locks; run `use txn` first".to_owned())),
+            (_, Api::Raw) if self.has_read_time() => {
+                Err(Error::Usage("raw keys have no old versions; omit --at, or read transactional data".to_owned()))
+            }
             _ => Ok(()),
         }
     }
@@ -217,6 +235,9 @@ impl Operation {
         match self {
             Self::Get(Get { keys: Keys { keys }, .. }) | Self::Lock(Keys { keys }) => {
                 return Ok(Outcome::values(keys, &raw.batch_get(keys.clone()).await?.into_iter().collect()));
+            }
+            Self::Scan(scan) if scan.can_skip_values() => {
+                return scan.read(raw.scan_keys(scan.range()).map_ok(|key| (key, Bytes::new()))).await;
             }
             Self::Scan(scan) if scan.reverse => return scan.read(raw.scan_backwards(scan.range())).await,
             Self::Scan(scan) => return scan.read(raw.scan(scan.range())).await,
@@ -248,7 +269,7 @@ impl Operation {
     /// Whether a read found nothing, but would find something in the other kind of data. A failure counts as no.
     pub async fn missed_other_api(&self, outcome: &Outcome, client: &Client, api: Api) -> bool {
         match self {
-            _ if !outcome.is_empty() => false,
+            _ if !outcome.is_empty() || self.has_read_time() => false,
             Self::Get(_) => self.run(client, api.other()).await.is_ok_and(|outcome| !outcome.is_empty()),
             Self::Scan(scan) => range_keys::has_any(client, api.other(), scan.range()).await,
             Self::Put { .. } | Self::Delete(_) | Self::Lock(_) => false,
@@ -328,6 +349,9 @@ impl<A: Args> WithApi<A> {
         operation.hint_at_etcd(&outcome, client).await;
         match &outcome {
             Outcome::Values(values) if values.len() == 1 => match &values[0] {
+                (key, None) if operation.has_read_time() => {
+                    return Err(Error::Usage(format!("the key {} did not exist at that time", readable(key))));
+                }
                 (key, None) => return Err(Error::Usage(format!("the key {} does not exist", readable(key)))),
                 (_, Some(value)) if !operation.wants_json() && !stdout().is_terminal() => {
                     print([value, &b"\n"[..]].concat())?;
@@ -358,13 +382,6 @@ impl WithApi<Delete> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_prefix_ends_after_its_last_key() {
-        assert_eq!(end_of_prefix(b"user/").unwrap(), "user0");
-        assert_eq!(end_of_prefix(b"a\xff\xff").unwrap(), "b");
-        assert_eq!((end_of_prefix(b"\xff"), end_of_prefix(b"")), (None, None));
-    }
 
     #[test]
     fn a_ttl_is_seconds_or_has_a_unit_and_is_never_zero() {

@@ -101,12 +101,10 @@ impl RangeDeletion {
         if count == 0 {
             return Ok(false);
         }
-        eprint!("Delete {what}? [y/N] ");
-        let mut reply = String::new();
-        stdin().read_line(&mut reply).map_err(|source| Error::File { path: "standard input".into(), source })?;
-        match reply.trim().to_ascii_lowercase().as_str() {
-            "y" | "yes" => Ok(true),
-            _ => Err(Error::Usage("nothing was deleted".to_owned())),
+        match program::confirm(&format!("Delete {what}?")) {
+            Ok(true) => Ok(true),
+            Ok(false) => Err(Error::Usage("nothing was deleted".to_owned())),
+            Err(source) => Err(Error::File { path: "standard input".into(), source }),
         }
     }
 

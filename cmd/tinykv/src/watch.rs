@@ -8,7 +8,7 @@ use clap::Args;
 use client::{CallError, Change, ChangeFeed, Changes, Client, Pair};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use kv_types::text::escape;
-use kv_types::timestamp::{physical, timestamp};
+use kv_types::timestamp::physical;
 use serde::Serialize;
 
 use crate::error::{Error, Result};
@@ -196,18 +196,6 @@ fn show(text: &[u8]) -> Result<()> {
 fn line(text: &mut Vec<u8>, line: &Line) {
     serde_json::to_writer(&mut *text, line).expect("invariant: numbers and strings can be serialised as JSON");
     text.push(b'\n');
-}
-
-impl Moment {
-    /// As the cluster counts, if it is `now` there.
-    fn timestamp(&self, now: u64) -> u64 {
-        match self {
-            Self::Now => now,
-            Self::Ago(millis) => now.saturating_sub(timestamp(*millis, 0)),
-            Self::At(millis) => timestamp(*millis, 0),
-            Self::Timestamp(ts) => *ts,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,12 @@ mod clock;
 mod duration;
 pub mod habits;
 mod manual;
+mod prefix;
+mod question;
 mod sibling;
 mod size;
 mod target;
+pub mod time;
 
 use std::io::{self, IsTerminal, Write};
 use std::{env, process, sync::OnceLock};
@@ -19,6 +22,8 @@ use clap::error::{ContextKind, ErrorKind};
 pub use characters::is_invisible;
 pub use clock::{cpu_time, lease_clock};
 pub use duration::{parse_duration, parse_seconds};
+pub use prefix::end_of_prefix;
+pub use question::confirm;
 pub use size::{Kilo, parse_size};
 pub use target::{ENVIRONMENT_HELP, Target};
 

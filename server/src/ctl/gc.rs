@@ -127,9 +127,10 @@ impl Ctl {
 
 fn scope_sections(state: &GcState, now: u64) -> Vec<(&'static str, Output)> {
     let scope = ScopeSafePoint::of(state);
-    let mut facts = vec![("safe point", scope.safe_point.into()), ("seconds ago", age(scope.safe_point, now))];
+    let mut facts =
+        vec![("safe point", Cell::timestamp(scope.safe_point)), ("seconds ago", age(scope.safe_point, now))];
     if scope.target > scope.safe_point {
-        facts.push(("next safe point", scope.target.into()));
+        facts.push(("next safe point", Cell::timestamp(scope.target)));
     }
     if scope.keyspace.is_some() {
         facts.push(("management", management(scope)));
@@ -143,7 +144,7 @@ fn barrier_table(heading: &'static str, barriers: &[GcBarrierInfo], now: u64) ->
             i64::MAX => Cell::new("never", ()),
             seconds => Cell::new(format!("{seconds} s"), seconds),
         };
-        [barrier.barrier_ts.into(), age(barrier.barrier_ts, now), barrier.barrier_id.as_str().into(), rest]
+        [Cell::timestamp(barrier.barrier_ts), age(barrier.barrier_ts, now), barrier.barrier_id.as_str().into(), rest]
     });
     let columns = [
         ("keeps versions from", heading),
@@ -160,7 +161,7 @@ fn keyspace_table(states: &[&GcState], names: &BTreeMap<u32, String>, now: u64) 
         let name = scope.keyspace.and_then(|id| names.get(&id)).map_or_else(Cell::none, |name| name.as_str().into());
         let oldest = state.gc_barriers.iter().min_by_key(|barrier| barrier.barrier_ts);
         let oldest = oldest.map_or_else(Cell::none, |barrier| barrier.barrier_id.as_str().into());
-        [name, management(scope), scope.safe_point.into(), age(scope.safe_point, now), oldest]
+        [name, management(scope), Cell::timestamp(scope.safe_point), age(scope.safe_point, now), oldest]
     });
     Output::list(["keyspace", "management", "safe point", "seconds ago", "oldest barrier"], rows)
 }

@@ -25,7 +25,7 @@ impl Ctl {
                 Op::PessimisticLock => Cell::new("pessimistic", "write later"),
                 _ => Cell::new("lock", "keep others out"),
             };
-            [lock.lock_version.into(), wants, Cell::bytes(&lock.key), Cell::bytes(&lock.primary_lock), ends]
+            [Cell::timestamp(lock.lock_version), wants, Cell::bytes(&lock.key), Cell::bytes(&lock.primary_lock), ends]
         });
         let columns = [
             ("transaction", "start ts"),

@@ -42,6 +42,8 @@ pub struct List {
 pub struct Cell {
     text: String,
     value: Value,
+    /// The value is a cluster timestamp, which a terminal shows with its time.
+    is_timestamp: bool,
 }
 
 impl Output {
@@ -194,12 +196,22 @@ impl Serialize for Line<'_> {
 impl Cell {
     /// Nothing is known.
     pub fn none() -> Self {
-        Self { text: "-".to_owned(), value: Value::Null }
+        Self::new("-", Value::Null)
     }
 
     /// A value that people read in another way.
     pub fn new(text: impl Into<String>, value: impl Into<Value>) -> Self {
-        Self { text: text.into(), value: value.into() }
+        Self { text: text.into(), value: value.into(), is_timestamp: false }
+    }
+
+    /// A cluster timestamp. A terminal shows its time too, also in the text of an [`Output::Words`].
+    pub fn timestamp(ts: u64) -> Self {
+        Self::timestamp_in(ts.to_string(), ts)
+    }
+
+    /// Like [`Cell::timestamp`], with a text that contains it.
+    pub(super) fn timestamp_in(text: String, ts: u64) -> Self {
+        Self { is_timestamp: true, ..Self::new(text, ts) }
     }
 
     /// Bytes, written as on a command line.

@@ -187,7 +187,7 @@ impl Ctl {
 /// The timestamp at which somebody has closed the region, to take its data back.
 fn flashback(region: &Region) -> Cell {
     match region.is_in_flashback {
-        true => Cell::new(
+        true => Cell::timestamp_in(
             format!("in progress since timestamp {}; the region rejects reads and writes", region.flashback_start_ts),
             region.flashback_start_ts,
         ),

@@ -1,12 +1,13 @@
 //! The commands of the transactional API: thin wrappers around [`client::TxnClient`], and the history of one key as a table.
 
 use bytes::Bytes;
-use client::Mode;
+use client::{Mode, Snapshot};
 use futures_util::TryStreamExt;
+use program::time::Moment;
 use proto::kvrpcpb::{KvPair, MvccInfo, MvccLock, MvccWrite, Op};
 use storage::mvcc::physical;
 
-use super::{Cell, Ctl, Output, Result, escape, first_pairs, range};
+use super::{Cell, Ctl, Error, Output, Result, escape, first_pairs, range};
 
 /// Two phases give a commit timestamp that the scheduler has issued, which `txn flashback` accepts at once.
 const TWO_PHASES: Mode = Mode { may_promise: false, ..Mode::PESSIMISTIC };
@@ -17,7 +18,26 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]; the command times out if an open transaction keeps the key locked.
     pub async fn txn_get(&self, key: Bytes) -> Result<Option<Bytes>> {
-        Ok(self.client().await?.transactions().snapshot().await?.get(key).await?)
+        self.txn_get_at(key, Moment::Now).await
+    }
+
+    /// Like [`Ctl::txn_get`], at a given time.
+    ///
+    /// # Errors
+    /// Also [`Error::Setting`] for a time in the future, or before the GC safe point.
+    pub async fn txn_get_at(&self, key: Bytes, at: Moment) -> Result<Option<Bytes>> {
+        Ok(self.snapshot(at).await?.get(key).await?)
+    }
+
+    async fn snapshot(&self, at: Moment) -> Result<Snapshot> {
+        let client = self.client().await?;
+        let latest = client.transactions().snapshot().await?;
+        if at == Moment::Now {
+            return Ok(latest);
+        }
+        let gc = client.maintenance().gc_state().await?;
+        let ts = at.read_timestamp(latest.ts(), gc.gc_safe_point.max(gc.txn_safe_point)).map_err(Error::Setting)?;
+        Ok(client.transactions().snapshot_at(ts))
     }
 
     /// Sets a key in a transaction of its own. Returns when it was committed.
@@ -45,7 +65,22 @@ impl Ctl {
     /// # Errors
     /// As [`Ctl::txn_get`].
     pub async fn txn_scan(&self, start: Bytes, end: Bytes, limit: u32, key_only: bool) -> Result<Vec<KvPair>> {
-        let (snapshot, range) = (self.client().await?.transactions().snapshot().await?, range(start, end));
+        self.txn_scan_at(start, end, limit, key_only, Moment::Now).await
+    }
+
+    /// Like [`Ctl::txn_scan`], at a given time.
+    ///
+    /// # Errors
+    /// As [`Ctl::txn_get_at`].
+    pub async fn txn_scan_at(
+        &self,
+        start: Bytes,
+        end: Bytes,
+        limit: u32,
+        key_only: bool,
+        at: Moment,
+    ) -> Result<Vec<KvPair>> {
+        let (snapshot, range) = (self.snapshot(at).await?, range(start, end));
         match key_only {
             true => first_pairs(snapshot.scan_keys(range).map_ok(|key| (key, Bytes::new())), limit).await,
             false => first_pairs(snapshot.scan(range), limit).await,
@@ -85,7 +120,7 @@ fn describe(info: &MvccInfo) -> Output {
             format!("{kind}; primary {primary}, TTL {ttl} ms"),
             format!("{wants}; decided at key {primary}, given up after {until} ms"),
         );
-        rows.push([Cell::new("LOCK", ()), (*start_ts).into(), what]);
+        rows.push([Cell::new("LOCK", ()), Cell::timestamp(*start_ts), what]);
     }
     let rollback = || Cell::new("rollback", "was rolled back");
     for MvccWrite { start_ts, commit_ts, short_value, r#type, has_overlapped_rollback, .. } in &info.writes {
@@ -98,9 +133,9 @@ fn describe(info: &MvccInfo) -> Output {
             Ok(Op::Rollback) => rollback(),
             _ => Cell::new("lock", "only locked the key"),
         };
-        rows.push([(*commit_ts).into(), (*start_ts).into(), what]);
+        rows.push([Cell::timestamp(*commit_ts), Cell::timestamp(*start_ts), what]);
         if *has_overlapped_rollback {
-            rows.push([(*commit_ts).into(), (*commit_ts).into(), rollback()]);
+            rows.push([Cell::timestamp(*commit_ts), Cell::timestamp(*commit_ts), rollback()]);
         }
     }
     Output::list_with_headings([("at", "commit ts"), ("transaction", "start ts"), ("what it did", "operation")], rows)

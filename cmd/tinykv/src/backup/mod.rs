@@ -21,10 +21,11 @@ use client::Client;
 use self::json::Report;
 use self::policy::Policy;
 use self::progress::Progress;
-use crate::KEYSPACE_VARIABLE;
 use crate::error::{Error, Result};
 use crate::output::print;
+use crate::pairs::end_of_prefix;
 use crate::text::bytes_of;
+use crate::{KEYSPACE_VARIABLE, wildcard};
 
 const MAX_JOBS: usize = 256;
 /// Less than a day, so that a daily job never completes yesterday's snapshot.
@@ -71,6 +72,9 @@ pub struct Restore {
     /// The end of that range, exclusive; unbounded if omitted.
     #[arg(long, value_name = "KEY", value_parser = bytes_of)]
     to: Option<Bytes>,
+    /// Restore the keys with this prefix instead of a range.
+    #[arg(long, value_parser = bytes_of, conflicts_with_all = ["from", "to"])]
+    prefix: Option<Bytes>,
     /// Restore the one selected keyspace under this name.
     #[arg(long = "as", value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     new_name: Option<String>,
@@ -185,8 +189,16 @@ impl Restore {
         if self.to.as_ref().is_some_and(Bytes::is_empty) {
             return Err(Error::Usage("--to is empty; omit it to restore up to the last key".to_owned()));
         }
+        if self.prefix.as_ref().is_some_and(Bytes::is_empty) {
+            return Err(Error::Usage("--prefix is empty; omit it to restore all keys".to_owned()));
+        }
+        wildcard::warn(&self.prefix, "restore --prefix PREFIX");
         let (started, (destination, work)) = (Instant::now(), self.common.open(Arc::new(Progress::new()))?);
-        let range = KeyRange { start: self.from.clone().unwrap_or_default(), end: self.to.clone().unwrap_or_default() };
+        let (start, end) = match &self.prefix {
+            Some(prefix) => (prefix.clone(), end_of_prefix(prefix)),
+            None => (self.from.clone().unwrap_or_default(), self.to.clone()),
+        };
+        let range = KeyRange { start, end: end.unwrap_or_default() };
         let mut options = RestoreOptions::default();
         (options.backup, options.scope, options.range, options.work) =
             (self.number, scope(keyspace), range.clone(), work);

@@ -19,6 +19,9 @@ use super::progress::Dataset;
 use super::stream::Stream;
 use super::{Entry, Format, at, ignore_closed_pipe, is_standard_stream, pair_count};
 use crate::error::{Error, Result};
+use crate::pairs::end_of_prefix;
+use crate::text::bytes_of;
+use crate::wildcard;
 
 /// How much of a table waits for its header on standard output.
 const LOOKAHEAD_BYTES: usize = 16 << 20;
@@ -37,6 +40,9 @@ pub struct Export {
     /// The end of the range, exclusive; unbounded if omitted.
     #[arg(long, value_name = "KEY")]
     to: Option<String>,
+    /// Export the keys with this prefix instead of a range.
+    #[arg(long, value_parser = bytes_of, conflicts_with_all = ["from", "to"])]
+    prefix: Option<Bytes>,
     /// Read raw instead of transactional data, with each pair's expiry.
     #[arg(long)]
     raw: bool,
@@ -57,7 +63,11 @@ impl Export {
                 let name = self.file.display();
                 Error::Usage(format!("{name}: the file name must end in .csv, .tsv or .jsonl; or pass --format"))
             })?;
-        let (from, to) = key_range(&self.from, self.to.as_deref())?;
+        wildcard::warn(&self.prefix, "export --prefix PREFIX");
+        let (from, to) = match &self.prefix {
+            Some(prefix) => (prefix.to_vec(), end_of_prefix(prefix).map(Vec::from)),
+            None => key_range(&self.from, self.to.as_deref())?,
+        };
         let job = Job { dataset: Dataset::of(client, self.raw), format, from, to };
         if is_stream { ignore_closed_pipe(self.print(client, &job).await) } else { self.save(client, &job).await }
     }

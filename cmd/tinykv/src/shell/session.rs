@@ -1,11 +1,14 @@
 //! The commands of the shell, and its state between them: the kind of data, and the open transaction.
 
+use std::io::{IsTerminal, stdout};
+
 use clap::{CommandFactory, Parser};
 use client::{Client, Mode, Transaction};
 
 use super::words::{Words, split};
 use crate::error::{Error, Result};
 use crate::pairs::{Api, Delete, Get, Keys, Operation, Put, Scan};
+use crate::time::dated;
 use crate::value_file::is_standard_input;
 use crate::watch::Watch;
 
@@ -13,7 +16,7 @@ use crate::watch::Watch;
 #[derive(Parser, Debug)]
 #[command(multicall = true, disable_help_flag = true, help_template = "{subcommands}", subcommand_help_heading = "")]
 pub enum Line {
-    /// Prints the values of keys: get KEY ...
+    /// Prints the values of keys, optionally with --at 5m: get KEY ...
     Get(Get),
     /// Writes a value, for a raw key optionally with --ttl 10m: put KEY VALUE
     #[command(alias = "set")]
@@ -21,7 +24,7 @@ pub enum Line {
     /// Deletes keys: delete KEY ..., delete --prefix PREFIX, or delete --from KEY --to KEY
     #[command(alias = "del")]
     Delete(Delete),
-    /// Prints a key range, optionally with --reverse, --limit N or --count: scan FROM TO, or scan --prefix PREFIX
+    /// Prints a key range, optionally with --reverse, --limit N, --count or --at 5m: scan FROM TO, or scan --prefix PREFIX
     Scan(Scan),
     /// Begins a transaction: begin [--optimistic]
     Begin {
@@ -31,7 +34,7 @@ pub enum Line {
     },
     /// Locks keys until the transaction ends, and prints their latest values: lock KEY ...
     Lock(Keys),
-    /// Commits the transaction and prints its commit timestamp
+    /// Commits the transaction and prints its commit timestamp; fails if that would lose an update
     Commit,
     /// Rolls the transaction back
     Rollback,
@@ -137,7 +140,13 @@ impl Session {
                 let mode = if optimistic { Mode::OPTIMISTIC } else { Mode::PESSIMISTIC };
                 self.txn = Some(self.client.transactions().begin(mode).await?);
             }
-            (Line::Commit, Some(txn)) => return Ok(format!("committed at {}\n", txn.commit().await?)),
+            (Line::Commit, Some(txn)) => {
+                let ts = txn.commit().await?;
+                return Ok(format!(
+                    "committed at {}\n",
+                    if stdout().is_terminal() { dated(ts) } else { ts.to_string() }
+                ));
+            }
             (Line::Rollback, Some(txn)) => txn.rollback().await,
             (_, None) => return usage("no transaction is open; run `begin` first"),
             (_, open) => {
@@ -151,6 +160,10 @@ impl Session {
     async fn operate(&mut self, operation: Operation) -> Result<String> {
         operation.check(self.api)?;
         let outcome = match &mut self.txn {
+            Some(_) if operation.has_read_time() => {
+                let cause = "a transaction is open, and reads at its start";
+                return Err(Error::Usage(format!("{cause}; omit --at, or run `commit` or `rollback` first")));
+            }
             Some(txn) => operation.run_in(txn).await,
             None if matches!(operation, Operation::Lock(_)) => {
                 return Err(Error::Usage("`lock` needs an open transaction; run `begin` first".to_owned()));

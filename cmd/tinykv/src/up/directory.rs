@@ -5,19 +5,23 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use super::DEFAULT_PORT;
+use super::ports::Reservations;
 use crate::error::{Error, Result};
 
 pub const MAX_STORES: u16 = 20;
 const LAYOUT_FILE: &str = "up.json";
 const FIRST_STORE_PORT: u16 = 20160;
-/// Clusters with different scheduler ports prefer different blocks of store ports, so that they can start at once.
+/// Clusters with different scheduler ports prefer different blocks of store ports, so that each finds its own free again.
 const PORT_BLOCKS: u16 = 20;
+/// Where `--port 0` starts its search. The kernel would choose among the ports of outgoing connections, one of which
+/// could take the port of a killed store.
+const AUTOMATIC_PORTS: Range<u16> = 13_000..19_000;
 
 /// The contents of [`LAYOUT_FILE`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +41,8 @@ pub struct StorePorts {
 pub struct Directory {
     path: PathBuf,
     layout: Layout,
+    is_new: bool,
+    _ports: Reservations,
     _lock: File,
 }
 
@@ -44,9 +50,11 @@ impl Directory {
     /// Creates or opens the directory. A value that is not given is that of the last start.
     pub fn open(path: &Path, stores: Option<u16>, port: Option<u16>) -> Result<Self> {
         let failed = |source| Error::File { path: path.to_owned(), source };
+        let (mut ports, first_automatic) = (Reservations::default(), rand::random_range(AUTOMATIC_PORTS));
+        let mut plan = |last| Layout::plan(last, stores, port, first_automatic, |port| ports.reserve(port));
         if !path.exists() {
             // A busy port must leave no directory behind.
-            Layout::plan(None, stores, port, is_free).map_err(Error::Usage)?;
+            plan(None).map_err(Error::Usage)?;
             let absolute = std::path::absolute(path).map_err(failed)?;
             let created = absolute.ancestors().take_while(|ancestor| !ancestor.exists()).count();
             fs::create_dir_all(path).map_err(failed)?;
@@ -63,9 +71,9 @@ impl Directory {
             }
             Err(fs::TryLockError::Error(source)) => return Err(failed(source)),
         }
-        let layout = Layout::plan(read_layout(path)?, stores, port, is_free).map_err(Error::Usage)?;
+        let layout = plan(read_layout(path)?).map_err(Error::Usage)?;
         write_layout(path, &layout).and_then(|()| fs::create_dir_all(path.join("logs"))).map_err(failed)?;
-        Ok(Self { path: path.to_owned(), layout, _lock: lock })
+        Ok(Self { path: path.to_owned(), layout, is_new: !path.join("scheduler").exists(), _ports: ports, _lock: lock })
     }
 
     pub fn path(&self) -> &Path {
@@ -75,16 +83,40 @@ impl Directory {
     pub fn layout(&self) -> &Layout {
         &self.layout
     }
+
+    /// The number of replicas of each region, unless the user has set another.
+    pub fn replicas(&self) -> usize {
+        self.layout.stores.len().min(3)
+    }
+
+    /// Whether the store gets the id `index + 1` if the stores register in order. That holds until the first regions
+    /// take ids from the same sequence.
+    pub fn has_predictable_id(&self, index: usize) -> bool {
+        self.is_new && index < self.replicas()
+    }
+
+    /// The name of a store's directory and log. A new one has a number only if that will be the store's id.
+    pub fn store_name(&self, index: usize) -> String {
+        let numbered = format!("store-{}", index + 1);
+        match ('a'..='z').nth(index) {
+            Some(letter) if !self.has_predictable_id(index) && !self.path.join(&numbered).exists() => {
+                format!("store-{letter}")
+            }
+            _ => numbered,
+        }
+    }
 }
 
 impl Layout {
-    /// The layout of this start, given that of the last one.
+    /// The layout of this start, given that of the last one. For port 0, the search starts at `first_automatic`.
     fn plan(
         last: Option<Self>,
         stores: Option<u16>,
         port: Option<u16>,
-        is_free: impl Fn(u16) -> bool,
+        first_automatic: u16,
+        mut reserve: impl FnMut(u16) -> bool,
     ) -> Result<Self, String> {
+        let last_port = last.as_ref().map(|last| last.port);
         let last = last.unwrap_or(Self { port: DEFAULT_PORT, stores: Vec::new() });
         let (port, existing) = (port.unwrap_or(last.port), last.stores.len());
         let count = stores.map_or(existing.max(1), usize::from);
@@ -94,7 +126,7 @@ impl Layout {
                  another --data-dir"
             ));
         }
-        if !is_free(port) {
+        if port != 0 && !reserve(port) {
             return Err(format!(
                 "port {port} is in use or not permitted; stop what listens there, or pass another --port"
             ));
@@ -102,12 +134,17 @@ impl Layout {
         // The scheduler rejects a store on the last address of another one.
         let mut taken: BTreeSet<u16> = last.stores.iter().flat_map(|ports| [ports.grpc, ports.status]).collect();
         taken.insert(port);
-        let block = FIRST_STORE_PORT + port.abs_diff(DEFAULT_PORT) % PORT_BLOCKS * 2 * MAX_STORES;
-        let mut choose = |last: Option<u16>, first: u16| {
-            let kept = last.filter(|&last| last != port && is_free(last));
-            let chosen = kept.or_else(|| (first..=u16::MAX).find(|&next| is_free(next) && taken.insert(next)));
-            chosen.ok_or_else(|| format!("no port from {first} on is free for a store"))
+        let block = match port {
+            0 => first_automatic,
+            _ => FIRST_STORE_PORT + port.abs_diff(DEFAULT_PORT) % PORT_BLOCKS * 2 * MAX_STORES,
         };
+        let mut choose = |last: Option<u16>, first: u16| {
+            let kept = last.filter(|&last| last != port && reserve(last));
+            let chosen = kept.or_else(|| (first..=u16::MAX).find(|&next| !taken.contains(&next) && reserve(next)));
+            taken.extend(chosen);
+            chosen.ok_or_else(|| format!("no port from {first} on is free"))
+        };
+        let port = if port == 0 { choose(last_port, block)? } else { port };
         let stores = (0..count).map(|index| {
             let last = last.stores.get(index);
             let grpc = choose(last.map(|ports| ports.grpc), block)?;
@@ -115,10 +152,6 @@ impl Layout {
         });
         Ok(Self { port, stores: stores.collect::<Result<_, String>>()? })
     }
-}
-
-fn is_free(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
 
 /// The layout of the last start; `None` for an empty directory.
@@ -168,20 +201,30 @@ mod tests {
 
     #[test]
     fn a_restart_keeps_the_stores_and_their_ports() {
-        let first = Layout::plan(None, None, None, |_| true).unwrap();
+        let first = Layout::plan(None, None, None, 13_000, |_| true).unwrap();
         assert_eq!((first.port, ports(&first)), (2379, vec![(20160, 20180)]));
-        let grown = Layout::plan(Some(first), Some(3), Some(12379), |_| true).unwrap();
+        let grown = Layout::plan(Some(first), Some(3), Some(12379), 13_000, |_| true).unwrap();
         assert_eq!(ports(&grown), [(20160, 20180), (20161, 20181), (20162, 20182)]);
-        assert_eq!(Layout::plan(Some(grown.clone()), None, None, |_| true).unwrap(), grown);
-        assert!(Layout::plan(Some(grown), Some(2), None, |_| true).unwrap_err().contains("on 3 stores"));
+        assert_eq!(Layout::plan(Some(grown.clone()), None, None, 13_000, |_| true).unwrap(), grown);
+        assert!(Layout::plan(Some(grown), Some(2), None, 13_000, |_| true).unwrap_err().contains("on 3 stores"));
+    }
+
+    #[test]
+    fn port_0_takes_free_ports_and_keeps_them_if_it_can() {
+        let first = Layout::plan(None, None, Some(0), 13_000, |port| port != 13_000).unwrap();
+        assert_eq!((first.port, ports(&first)), (13_001, vec![(13_002, 13_020)]));
+        let grown = Layout::plan(Some(first.clone()), Some(2), Some(0), 13_001, |_| true).unwrap();
+        assert_eq!((grown.port, ports(&grown)), (13_001, vec![(13_002, 13_020), (13_003, 13_021)]));
+        let moved = Layout::plan(Some(first.clone()), None, Some(0), 13_001, |port| port != 13_001).unwrap();
+        assert_eq!((moved.port, moved.stores), (13_003, first.stores));
     }
 
     #[test]
     fn a_store_whose_port_is_busy_takes_one_that_no_member_has() {
-        let last = Layout::plan(None, Some(2), None, |_| true).unwrap();
-        let moved = Layout::plan(Some(last), None, Some(20162), |port| port != 20160).unwrap();
+        let last = Layout::plan(None, Some(2), None, 13_000, |_| true).unwrap();
+        let moved = Layout::plan(Some(last), None, Some(20162), 13_000, |port| port != 20160).unwrap();
         let all: BTreeSet<u16> = ports(&moved).into_iter().flat_map(<[u16; 2]>::from).chain([20160, 20162]).collect();
         assert_eq!((all.len(), moved.stores[1].grpc), (6, 20161));
-        assert!(Layout::plan(None, None, None, |port| port != 2379).unwrap_err().contains("--port"));
+        assert!(Layout::plan(None, None, None, 13_000, |port| port != 2379).unwrap_err().contains("--port"));
     }
 }

@@ -70,13 +70,21 @@ impl Member {
         self.pid.as_raw_nonzero().get()
     }
 
+    /// Whether no exit has been observed.
+    pub fn is_running(&self) -> bool {
+        self.status.is_none()
+    }
+
     /// Waits until the process has exited.
     pub async fn wait(&mut self) {
         self.status = Some(self.child.wait().await);
     }
 
-    /// Sends SIGTERM and waits.
+    /// Sends SIGTERM, unless the process has exited, and waits.
     pub async fn stop(&mut self) -> Result<()> {
+        if !self.is_running() {
+            return Ok(());
+        }
         // If it has just exited, it is a zombie until `wait`, so the id is still its own.
         let _exited = kill_process(self.pid, Signal::TERM);
         if tokio::time::timeout(STOP_TIMEOUT, self.wait()).await.is_err() {
@@ -91,7 +99,8 @@ impl Member {
 
     /// Sends SIGKILL, unless the process has exited, and waits.
     pub async fn kill(&mut self) {
-        let _exited = self.child.kill().await;
+        let _exited = self.child.start_kill();
+        self.wait().await;
     }
 
     /// How the process exited.

@@ -1,14 +1,16 @@
-//! Shows escaped UTF-8 as text, for a terminal. Pipes and JSON keep the escapes, on which scripts depend.
+//! Shows escaped UTF-8 as text, and timestamps with their time, for a terminal. Scripts depend on pipes and JSON having
+//! neither.
 //!
-//! Invariant: the text stands for the same bytes afterwards, and gains no invisible or control character.
+//! Invariant: a key or value stands for the same bytes afterwards, and gains no invisible or control character.
 
 use program::is_invisible;
+use program::time::dated;
 use storage::text::unescape;
 
 use super::{Cell, Output};
 
 impl Output {
-    /// Like [`Output::to_text`], with UTF-8 text in place of its `\xNN` escapes.
+    /// Like [`Output::to_text`], with UTF-8 text in place of its `\xNN` escapes, and the time of each timestamp.
     pub fn to_terminal_text(&self) -> String {
         let mut output = self.clone();
         output.reveal();
@@ -17,13 +19,26 @@ impl Output {
 
     /// Changes the cells, and not the finished table, whose columns would then be misaligned.
     fn reveal(&mut self) {
-        let reveal_cell = |cell: &mut Cell| cell.text = reveal(&cell.text);
+        let reveal_cell = |cell: &mut Cell| cell.text = cell.add_time(reveal(&cell.text));
         match self {
             Self::List(list) => list.rows.iter_mut().flatten().for_each(reveal_cell),
             Self::Facts(facts) => facts.iter_mut().map(|(_, cell)| cell).for_each(reveal_cell),
-            Self::Words(text, _) => *text = text.split_inclusive(['\t', '\n']).map(reveal).collect(),
+            Self::Words(text, facts) => {
+                let revealed = text.split_inclusive(['\t', '\n']).map(reveal).collect();
+                *text = facts.iter().fold(revealed, |text, (_, cell)| cell.add_time(text));
+            }
             Self::Page(parts) => parts.iter_mut().for_each(|(_, part)| part.reveal()),
         }
+    }
+}
+
+impl Cell {
+    /// If this is a timestamp, adds its time where `text` has it as a word.
+    fn add_time(&self, text: String) -> String {
+        let Some(ts) = self.value.as_u64().filter(|_| self.is_timestamp) else { return text };
+        let number = ts.to_string();
+        let add = |word: &str| word.strip_prefix(&number).map_or_else(|| word.to_owned(), |rest| dated(ts) + rest);
+        text.split_inclusive(' ').map(add).collect()
     }
 }
 

@@ -12,18 +12,18 @@ use test_cluster::{Cluster, Options, TIMEOUT, ports};
 use crate::certificates::{Secured, certificate};
 use crate::command_line::{Run, tinykv};
 
-async fn one_store(schedulers: usize) -> Cluster {
+pub async fn one_store(schedulers: usize) -> Cluster {
     let scheduler_args = ["--max-replicas", "1"].map(str::to_owned).into();
     Cluster::start_with(Options::default().stores(1).schedulers(schedulers).scheduler_args(scheduler_args)).await
 }
 
-fn finish(command: &mut Command) -> Run {
+pub fn finish(command: &mut Command) -> Run {
     let ended = command.output().expect("run the tool");
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     Run { code: ended.status.code(), output: text(ended.stdout), errors: text(ended.stderr) }
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
@@ -44,6 +44,7 @@ async fn both_tools_take_addresses_and_certificates_from_the_environment() {
     let closed = ports::free_address();
     for (name, get) in [("tinykv", "get k"), ("tinykv-ctl", "txn get k")] {
         assert_eq!(finish(&mut tool(name, "client", get)).output(), "v\n");
+        assert_eq!(finish(tool(name, "client", get).args(["--at", "0s"])).output(), "v\n");
         let mut misdirected = tool(name, "client", get);
         misdirected.env("TINYKV_SCHEDULER", &closed);
         finish(&mut misdirected).assert_fails_with(&format!("comes from TINYKV_SCHEDULER={closed}"));

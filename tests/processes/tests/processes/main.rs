@@ -8,6 +8,7 @@
 //! | `change_feed` | what a subscriber puts together is what a reader finds, meanwhile |
 //! | `command_line` | the shell, single commands and the benchmark of `tinykv` |
 //! | `everyday_commands` | environment variables, range deletion, output formats, the scheduler's leadership transfer |
+//! | `prefixes_and_times` | `--prefix`, `--at`, and what a terminal adds: times and questions |
 //! | `up` | `tinykv up`: start, restart, signals and mistakes |
 //! | `backup` | online backup and restore, also under faults, and the client's bulk calls |
 //! | `sql` | what a SQL layer asks of the stores |
@@ -99,6 +100,7 @@ mod own_client;
 mod partitions;
 #[cfg(target_os = "linux")]
 mod power_loss;
+mod prefixes_and_times;
 mod reads;
 mod redundancy;
 mod region_check;

@@ -1,15 +1,20 @@
-//! `tinykv up`: it serves an official client once it says so, keeps its data, and leaves no process behind.
+//! `tinykv up`: it serves an official client once it says so, keeps its data, restarts stores for a script, and leaves no
+//! process behind.
 
 use std::fs;
+use std::io::{self, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use test_cluster::ports::free_port;
-use test_cluster::process::{Process, program};
+use test_cluster::process::{Process, command, program};
 use test_cluster::wait::{wait_true, wait_until};
 use test_cluster::{TIMEOUT, clients};
 
-use crate::command_line::tinykv;
+use crate::command_line::{Run, tinykv};
+use crate::everyday_commands::finish;
 
 struct Up {
     process: Process,
@@ -40,6 +45,13 @@ impl Up {
         wait_until(text, TIMEOUT, printed).await;
     }
 
+    /// Waits for the line of `--json`.
+    async fn report(&self) -> Value {
+        self.wait_for("]}\n").await;
+        let output = self.output();
+        serde_json::from_str(output.lines().find(|line| !line.starts_with("still starting")).unwrap()).unwrap()
+    }
+
     /// The scheduler's process id, and then those of the stores.
     fn members(&self) -> Vec<i32> {
         let pid = |rest: &str| rest.split_whitespace().next().unwrap().parse().unwrap();
@@ -54,6 +66,21 @@ impl Up {
 
 fn send(pid: i32, signal: Signal) {
     kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap();
+}
+
+fn restart_store(data: &Path, id: u64) -> Run {
+    finish(command("tinykv").args(["up", "--json", "--restart-store", &id.to_string(), "--data-dir"]).arg(data))
+}
+
+fn store_pid(report: &Value, index: usize) -> i32 {
+    report["stores"][index]["pid"].as_i64().unwrap() as i32
+}
+
+fn assert_ready(store: &Value) {
+    let mut stream = TcpStream::connect(store["status_address"].as_str().unwrap()).unwrap();
+    stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").unwrap();
+    let response = io::read_to_string(stream).unwrap();
+    assert!(response.contains(" 200 OK"), "{store}: {response}");
 }
 
 /// A zombie has an empty command line.
@@ -87,6 +114,7 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
     assert_eq!(tinykv(&scheduler, &["get", "hello"], "").output(), "world\n");
     let client = clients::own(vec![scheduler.clone()]).await;
     assert_eq!(client.scheduler().get_cluster_config().await.unwrap().max_peer_count, 2);
+    assert!(data.join("store-b").exists(), "an added store's id is not its position: {}", up.output());
     up.process.kill();
     wait_true("the members to stop without their parent", TIMEOUT, || !up.members().into_iter().any(is_running)).await;
     Up::spawn(&program("tinykv"), &data, &["--stores", "1"]).assert_fails_with("on 2 stores").await;
@@ -124,4 +152,79 @@ async fn it_says_why_it_cannot_start() {
     fs::rename(data.join("thesis.tex"), data.join("store-1")).unwrap();
     fs::write(data.join("up.json"), format!(r#"{{"port": {port}, "stores": []}}"#)).unwrap();
     up(&[]).assert_fails_with("tinykv-server: ").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_finds_kills_and_restarts_stores() {
+    let directory = tempfile::tempdir().unwrap();
+    // Too long for the address of a Unix socket.
+    let data = directory.path().join("long".repeat(30));
+    let mut up = Up::spawn(&program("tinykv"), &data, &["--port", "0", "--stores", "4", "--json"]);
+    let first = up.report().await;
+    let scheduler = first["scheduler"].as_str().unwrap();
+    for (index, name) in ["store-1", "store-2", "store-3", "store-d"].into_iter().enumerate() {
+        let store = &first["stores"][index];
+        assert_eq!(store["data_dir"], data.join(name).to_str().unwrap());
+        let kind = fs::read_to_string(data.join(name).join("KIND")).unwrap();
+        assert!(kind.ends_with(&format!(" store {}\n", store["id"])), "{kind} {first}");
+        assert!(index == 3 || store["id"] == index + 1, "{first}");
+        assert_ready(store);
+    }
+    tinykv(scheduler, &["put", "a", "1"], "").output();
+    let restart = |id| serde_json::from_str::<Value>(&restart_store(&data, id).output()).unwrap();
+
+    // The first store to return has no quorum.
+    (0..4).for_each(|index| send(store_pid(&first, index), Signal::KILL));
+    wait_true("four exits", TIMEOUT, || up.output().matches("has exited").count() == 4).await;
+    let partial = restart(2);
+    assert!(partial["stores"][0]["pid"].is_null() && is_running(store_pid(&partial, 1)), "{partial}");
+    for id in [1, first["stores"][3]["id"].as_u64().unwrap(), 3] {
+        restart(id);
+    }
+    assert_eq!(tinykv(scheduler, &["get", "a"], "").output(), "1\n");
+
+    let last = restart(2);
+    assert_ready(&last["stores"][1]);
+    assert!(!is_running(store_pid(&partial, 1)));
+    assert_eq!(last["stores"][1]["address"], first["stores"][1]["address"]);
+
+    // A failed restart reaches the caller, and the cluster keeps running.
+    restart_store(&data, 999).assert_fails_with("use one of [1, 2, 3, ");
+    fs::write(data.join("store-1/KIND"), "damaged").unwrap();
+    restart_store(&data, 1).assert_fails_with("tinykv-server: ");
+    assert!(up.process.terminate(TIMEOUT).await.success() && !up.output().contains("Stopped"), "{}", up.output());
+    assert!(!(0..4).any(|index| is_running(store_pid(&last, index))));
+    restart_store(&data, 1).assert_fails_with("no `tinykv up` runs");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clusters_that_want_the_same_ports_start_together_and_spare_those_of_a_killed_store() {
+    let directory = tempfile::tempdir().unwrap();
+    let [port, grpc, status] = [(); 3].map(|()| free_port());
+    let spawn = |name: &str, flags: &[&str]| {
+        let data = directory.path().join(name);
+        fs::create_dir(&data).unwrap();
+        let layout = serde_json::json!({"port": port, "stores": [{"grpc": grpc, "status": status}]});
+        fs::write(data.join("up.json"), layout.to_string()).unwrap();
+        (Up::spawn(&program("tinykv"), &data, &[&["--port", "0"], flags].concat()), data)
+    };
+    let clusters = ["a", "b", "c"].map(|name| spawn(name, &["--json"]));
+    for (number, (up, _)) in clusters.iter().enumerate() {
+        let report = up.report().await;
+        tinykv(report["scheduler"].as_str().unwrap(), &["put", "owner", &number.to_string()], "").output();
+        send(store_pid(&report, 0), Signal::KILL);
+        up.wait_for("--restart-store 1").await;
+    }
+    let (late, _) = spawn("late", &[]);
+    late.wait_for("The cluster is ready").await;
+    for (number, (mut up, data)) in clusters.into_iter().enumerate() {
+        restart_store(&data, 1).output();
+        let owner = tinykv(up.report().await["scheduler"].as_str().unwrap(), &["get", "owner"], "").output();
+        assert_eq!(owner, format!("{number}\n"));
+        assert!(up.process.terminate(TIMEOUT).await.success(), "{}", up.output());
+    }
+
+    // Without --json, a cluster ends with its last store.
+    send(late.members()[1], Signal::KILL);
+    late.assert_fails_with("store-1 has exited").await;
 }

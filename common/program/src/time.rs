@@ -1,13 +1,18 @@
-//! Times as people write them. All of them are in UTC.
+//! Times in flags and output, and their relation to cluster timestamps. All of them are in UTC.
 
 use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
+use kv_types::timestamp::{physical, timestamp};
+
+/// A smaller timestamp is in the first hours of 1970, so the number is probably a duration or a Unix time.
+pub const OLDEST_TIMESTAMP: u64 = 1 << 42;
 /// The most that the physical part of a timestamp holds.
 const MAX_AGE_MILLIS: u128 = (1 << 46) - 1;
 
 /// When something is to begin or to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Moment {
     /// Now.
     Now,
@@ -19,12 +24,56 @@ pub enum Moment {
     Timestamp(u64),
 }
 
+impl Moment {
+    /// The cluster timestamp, given the current one.
+    pub fn timestamp(&self, now: u64) -> u64 {
+        match self {
+            Self::Now => now,
+            Self::Ago(millis) => now.saturating_sub(timestamp(*millis, 0)),
+            Self::At(millis) => timestamp(*millis, 0),
+            Self::Timestamp(ts) => *ts,
+        }
+    }
+
+    /// The timestamp for a read. A time includes its whole millisecond, and so every commit that is shown with it.
+    ///
+    /// # Errors
+    /// The cause and remedy, if the timestamp is not between `safe_point` and `now`.
+    pub fn read_timestamp(&self, now: u64, safe_point: u64) -> Result<u64, String> {
+        let future = |time: String| {
+            format!("{time} is in the future; the cluster is at {}, so use that or an earlier time", dated(now))
+        };
+        let ts = match *self {
+            Self::Timestamp(number @ ..OLDEST_TIMESTAMP) => {
+                return Err(format!(
+                    "{number} is too small for a cluster timestamp; write an age with a unit, such as 5m, or a UTC \
+                     time, such as {}",
+                    written(physical(now))
+                ));
+            }
+            Self::Timestamp(ts) if ts > now => return Err(future(dated(ts))),
+            Self::At(millis) if millis > physical(now) => return Err(future(written(millis))),
+            Self::At(millis) => now.min(timestamp(millis + 1, 0) - 1),
+            _ => self.timestamp(now),
+        };
+        if ts < safe_point {
+            return Err(format!(
+                "{} is before the GC safe point {}, so its versions may be deleted; use a later time, and keep the \
+                 remaining history with `tinykv-ctl gc hold`",
+                dated(ts),
+                dated(safe_point)
+            ));
+        }
+        Ok(ts)
+    }
+}
+
 impl FromStr for Moment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let ago = || {
-            let age = program::parse_duration(text).ok()?;
+            let age = crate::parse_duration(text).ok()?;
             Some(Self::Ago(age.as_millis().min(MAX_AGE_MILLIS) as u64))
         };
         let known = match text {
@@ -64,6 +113,11 @@ pub fn written(millis: u64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(millis)).to_string()
 }
 
+/// A cluster timestamp, followed by its time in parentheses. A placeholder such as 0 has no time.
+pub fn dated(ts: u64) -> String {
+    if ts < OLDEST_TIMESTAMP { ts.to_string() } else { format!("{ts} ({})", written(physical(ts))) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,6 +143,28 @@ mod tests {
             let text = written(day * DAY * 1000);
             let read = parse(&text.replace(".000Z", "Z"));
             assert_eq!(read, Some(day * DAY * 1000), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_read_is_between_the_safe_point_and_now() {
+        const NOON: u64 = 951_825_600_000;
+        let (safe_point, now) = (timestamp(NOON, 5), timestamp(NOON + 60_000, 7));
+        let read = |text: &str| text.parse::<Moment>().unwrap().read_timestamp(now, safe_point);
+        assert_eq!([safe_point, now].map(|ts| read(&ts.to_string())), [Ok(safe_point), Ok(now)]);
+        assert_eq!(read("1m"), Ok(timestamp(NOON, 7)));
+        assert_eq!(read("2000-02-29T12:00:00Z"), Ok(timestamp(NOON + 1, 0) - 1));
+        assert_eq!(read("2000-02-29T12:01:00Z"), Ok(now));
+        for future in
+            [&(now + 1).to_string(), &u64::MAX.to_string(), "2000-02-29T12:01:00.001Z", "9999-12-31T23:59:59Z"]
+        {
+            assert!(read(future).unwrap_err().contains("in the future"), "{future}");
+        }
+        for collected in [&(safe_point - 1).to_string(), "61s", "9000y"] {
+            assert!(read(collected).unwrap_err().contains("(2000-02-29T12:00:00.000Z), so"), "{collected}");
+        }
+        for number in ["0", "30", "951825600", "951825600000"] {
+            assert!(read(number).unwrap_err().contains("too small"), "{number}");
         }
     }
 
