@@ -24,7 +24,8 @@ pub enum Line {
     /// Deletes keys: delete KEY ..., delete --prefix PREFIX, or delete --from KEY --to KEY
     #[command(alias = "del")]
     Delete(Delete),
-    /// Prints a key range, optionally with --reverse, --limit N, --count or --at 5m: scan FROM TO, or scan --prefix PREFIX
+    /// Prints a key range, optionally with --reverse, --limit N, --count or --at 5m: scan FROM TO, or
+    /// scan --prefix PREFIX
     Scan(Scan),
     /// Begins a transaction: begin [--optimistic]
     Begin {

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 pub const MAX_STORES: u16 = 20;
 const LAYOUT_FILE: &str = "up.json";
 const FIRST_STORE_PORT: u16 = 20160;
-/// Clusters with different scheduler ports prefer different blocks of store ports, so that each finds its own free again.
+/// Clusters with different scheduler ports prefer different blocks of store ports, so that each can keep its own.
 const PORT_BLOCKS: u16 = 20;
 /// Where `--port 0` starts its search. The kernel would choose among the ports of outgoing connections, one of which
 /// could take the port of a killed store.

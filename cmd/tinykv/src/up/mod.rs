@@ -40,7 +40,8 @@ pub struct Up {
     /// For tests: print only one line of JSON when the cluster is ready, and keep running if all stores are killed.
     #[arg(long)]
     json: bool,
-    /// Restart this store of the cluster that runs in --data-dir, wait for it, and exit. A running store is killed first.
+    /// Restart this store of the cluster that runs in --data-dir, wait for it, and exit. A running store is killed
+    /// first.
     #[arg(long, value_name = "ID", conflicts_with_all = ["stores", "port"])]
     restart_store: Option<u64>,
 }

@@ -1,5 +1,5 @@
-//! `tinykv up`: it serves an official client once it says so, keeps its data, restarts stores for a script, and leaves no
-//! process behind.
+//! `tinykv up`: it serves an official client once it says so, keeps its data, restarts stores for a script, and leaves
+//! no process behind.
 
 use std::fs;
 use std::io::{self, Write};
