@@ -19,6 +19,17 @@ fn it_says_what_is_wrong() {
 }
 
 #[test]
+fn an_import_reports_a_cut_or_empty_dump() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "k1\t1\nk2\tbalance=12").unwrap();
+    let (code, said) = tinykv(&["import", file.path().to_str().unwrap(), "--format", "postgres", "--dry-run"]);
+    let is_warning = |line: &str| line.starts_with("warning: ") && line.contains("line 2:") && line.contains("`k2`");
+    assert!(code == Some(0) && said.lines().any(is_warning), "{code:?} {said}");
+    let (code, said) = tinykv(&["import", "-", "--format", "etcd", "--dry-run"]);
+    assert!(code == Some(1) && said.contains("is empty"), "{code:?} {said}");
+}
+
+#[test]
 #[cfg(feature = "backup")]
 fn a_retention_that_keeps_nothing_is_an_invalid_argument() {
     let (code, said) = tinykv(&["--scheduler", "nowhere", "backup", "./dest", "--keep-daily", "0"]);

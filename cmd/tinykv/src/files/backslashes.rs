@@ -10,7 +10,7 @@ use super::options::Backslashes;
 use super::origin::Origin;
 use super::rows::Syntax;
 use super::source::Source;
-use super::{excerpt, spelling};
+use super::{excerpt, postgres, spelling};
 use crate::error::Result;
 
 const REMEDY: &str = "pass --backslashes literal to keep backslashes as text, or --backslashes escapes to read \\xNN \
@@ -108,20 +108,25 @@ pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Resu
     }
     // The line and the text of the first field with each kind of evidence.
     let mut first: [Option<(u64, String)>; 9] = Default::default();
-    let mut rows = syntax.rows(source);
+    let (mut rows, mut has_bytea) = (syntax.rows(source), false);
     while let Some(row) = rows.read()? {
         for text in row.texts().filter(|text| text.contains('\\')) {
             first[evidence(text) as usize].get_or_insert_with(|| (row.line, excerpt(text)));
+            has_bytea = has_bytea || postgres::csv_bytea(text).is_some();
         }
     }
+    let remedy = match postgres::csv_remedy(syntax).filter(|_| has_bytea) {
+        Some(remedy) => format!("for PostgreSQL's bytea, {remedy}; otherwise {REMEDY}"),
+        None => REMEDY.to_owned(),
+    };
     let [plain, protected, binary, foreign, needless, readable, byte, document, either] =
         first.each_ref().map(Option::as_ref);
     if let Some((line, text)) = plain {
         let Some((other_line, escaped)) = protected.or(binary).or(foreign).or(byte).or(document) else {
             return Ok(Backslashes::Literal);
         };
-        let reason = format!("{text} is not escaped, but {escaped} on line {other_line} seems to be");
-        return Err(source.error(*line, format!("{reason}; {REMEDY}")));
+        let reason = format!("{text} is not escaped, but {escaped} on {} seems to be", source.position(*other_line));
+        return Err(source.error(*line, format!("{reason}; {remedy}")));
     }
     // Outside the form of an export, evidence yields to a field that reads well as it stands. A single byte yields to
     // any other field.
@@ -133,12 +138,13 @@ pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Resu
     let weak = byte.filter(|_| readable.or(foreign).or(either).is_none());
     if let (Some((line, text)), None) = (strong.or(weak), needless) {
         notes.push(format!(
-            "line {line}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text"
+            "{}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text",
+            source.position(*line)
         ));
         return Ok(Backslashes::Escapes);
     }
     match needless.or([protected, binary, foreign, readable, byte, document, either].into_iter().flatten().min()) {
-        Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {REMEDY}"))),
+        Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {remedy}"))),
         None => Ok(Backslashes::Literal),
     }
 }

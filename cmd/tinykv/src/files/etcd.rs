@@ -4,16 +4,17 @@
 //! Invariant: memory depends on the largest pair, not on the response.
 
 use std::fmt;
-use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead, BufWriter, Read, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value, json};
 
+use super::json::below_comments;
 use super::options::{Nulls, ReadOptions};
 use super::source::Source;
-use super::{at, excerpt, pair_count};
+use super::{excerpt, pair_count, truncation};
 use crate::error::{Error, Result};
 
 const RESPONSE_FIELDS: [&str; 4] = ["header", "kvs", "more", "count"];
@@ -25,12 +26,15 @@ pub fn decode(text: &str) -> Option<Bytes> {
 }
 
 /// Whether the first object is a response, or a pair with etcd's revisions that is still in base64.
-pub fn detect(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> bool {
+pub fn detect(source: &Source, is_array: bool, options: &ReadOptions, notes: &mut Vec<String>) -> bool {
     let is_renamed = |flag: &Option<String>, name: &str| flag.as_ref().is_some_and(|other| other != name);
     if is_renamed(&options.key_column, "key") || is_renamed(&options.value_column, "value") {
         return false;
     }
-    let Ok(text) = below_comments(source, options) else { return false };
+    let Ok(mut text) = below_comments(source, options) else { return false };
+    if is_array && text.skip_until(b'[').is_err() {
+        return false;
+    }
     let mut fields = Map::new();
     // The head may end within the object. The fields before the error are enough.
     _ = serde_json::Deserializer::from_reader(text.take(HEAD_BYTES)).deserialize_map(Head(&mut fields));
@@ -57,7 +61,12 @@ pub fn detect(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -
 }
 
 /// The pairs of `source` as JSON lines, still in base64.
-pub fn flatten(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> Result<Source> {
+pub fn flatten(
+    source: &Source,
+    options: &ReadOptions,
+    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
+) -> Result<Source> {
     let refused = |reason: &str| Error::Usage(format!("{}: {reason}", source.name.display()));
     let (mut text, mut found) = (below_comments(source, options)?, Found::default());
     let mut outcome = Ok(());
@@ -67,10 +76,14 @@ pub fn flatten(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) 
         copier.failure.map_or_else(|| copier.out.flush(), Err)
     })?;
     outcome.map_err(|error| {
-        let remedy = "expected the whole output of `etcdctl get -w json`; --format names another format";
-        refused(&format!("{error}, after {}; {remedy}", pair_count(found.pairs)))
+        let expected = "expected the whole output of `etcdctl get -w json`";
+        let remedy = if error.is_eof() { truncation::REMEDY } else { "--format names another format" };
+        refused(&format!("{error}, after {}; {expected}; {remedy}", pair_count(found.pairs)))
     })?;
     source.check_unchanged()?;
+    if !found.has_json {
+        return Err(refused("the input is empty, but etcdctl prints a response even for no keys; check why it failed"));
+    }
     if (found.has_only_keys || (found.pairs > 0 && found.values == 0)) && options.nulls != Some(Nulls::Empty) {
         return Err(refused("a response has no values; run etcdctl without --keys-only, or pass --nulls empty"));
     }
@@ -83,16 +96,16 @@ pub fn flatten(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) 
     if found.leases > 0 && !options.ignore_expiry {
         notes.push(format!("has {} with a lease, which will not expire after the import", pair_count(found.leases)));
     }
-    Ok(pairs)
-}
-
-/// Skips the comments that JSON lines may start with.
-fn below_comments<'a>(source: &'a Source, options: &ReadOptions) -> Result<impl BufRead + use<'a>> {
-    let mut text = BufReader::new(source.text(options.skip_lines)?);
-    while let Ok([b'#', ..] | [b'/', b'/', ..]) = text.fill_buf().map(<[u8]>::trim_ascii_start) {
-        text.skip_until(b'\n').map_err(at(&source.name))?;
+    if found.has_only_count {
+        let cause = "either a revision filter matched no key, or --count-only left the pairs out";
+        warnings.push(format!("has a response with a count but no pairs: {cause}"));
     }
-    Ok(text)
+    if let Some(key) = found.unenclosed_key {
+        let mut lines = source.lines(0);
+        while lines.read()?.is_some() {}
+        warnings.extend(lines.unterminated.map(|line| truncation::warning(line, decode(&key).as_deref())));
+    }
+    Ok(pairs)
 }
 
 /// Collects an object's fields. One whose value cannot be read is null.
@@ -116,6 +129,7 @@ impl<'de> Visitor<'de> for Head<'_> {
 
 #[derive(Default)]
 struct Found {
+    has_json: bool,
     pairs: u64,
     leases: u64,
     values: u64,
@@ -123,6 +137,10 @@ struct Found {
     has_only_keys: bool,
     /// Whether a limit cut the last response short. Earlier ones are pages.
     has_more: bool,
+    /// Whether some response counts keys, but has none. etcd counts before it filters by revision.
+    has_only_count: bool,
+    /// The last key, unless the end of an array or a response follows it.
+    unenclosed_key: Option<String>,
 }
 
 /// Writes a line for each pair in a response, an array or a single object.
@@ -142,6 +160,7 @@ impl<W: Write> Copier<'_, W> {
                 Err(error) if error.is_syntax() => parser.deserialize_any(&mut *self)?,
                 ended => return ended,
             }
+            self.found.has_json = true;
         }
     }
 }
@@ -163,6 +182,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         while items.next_element_seed(&mut *self)?.is_some() {}
+        self.found.unenclosed_key = None;
         Ok(())
     }
 
@@ -190,6 +210,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
             (Some(key), _) => {
                 self.found.pairs += 1;
                 self.found.values += u64::from(value.is_some());
+                let key = self.found.unenclosed_key.insert(key);
                 // etcd omits an empty value.
                 writeln!(self.out, "{}", json!({"key": key, "value": value.unwrap_or_default()})).map_err(|error| {
                     self.failure = Some(error);
@@ -197,10 +218,8 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
                 })
             }
             (None, Some(name)) => Err(A::Error::custom(format!("an object has {} but no key", excerpt(&name)))),
-            (None, None) if has_count && self.found.pairs == pairs_before => {
-                Err(A::Error::custom("the response only counts its keys (--count-only)"))
-            }
             (None, None) => {
+                self.found.has_only_count |= has_count && self.found.pairs == pairs_before;
                 self.found.has_only_keys |= self.found.pairs > pairs_before && self.found.values == values_before;
                 self.found.has_more = has_more;
                 Ok(())

@@ -25,8 +25,8 @@ const SMALL_PAIR_BYTES: usize = 64 << 10;
 
 #[derive(Args, Debug)]
 pub struct Import {
-    /// A CSV, TSV or JSON Lines file, the output of PostgreSQL's \copy or of `etcdctl get -w json`, or - for standard
-    /// input.
+    /// A CSV, TSV or JSON Lines file, a JSON array, the output of PostgreSQL's \copy or of `etcdctl get -w json`, or -
+    /// for standard input.
     file: PathBuf,
     /// Write raw instead of transactional data.
     #[arg(long)]
@@ -102,6 +102,9 @@ impl Import {
         let plan = Plan::new(Source::open(&self.file, self.options.encoding)?, &self.options, self.raw)?;
         for note in &plan.notes {
             eprintln!("note: {} {note}", plan.source.name.display());
+        }
+        for warning in &plan.warnings {
+            eprintln!("warning: {} {warning}", plan.source.name.display());
         }
         Ok(plan)
     }

@@ -1,6 +1,7 @@
 //! Reads a row from a line of JSON. A value that is not a string keeps its exact text.
 
 use std::fmt;
+use std::io::{BufRead, BufReader};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -8,7 +9,9 @@ use serde_json::value::RawValue;
 use super::layout::is_same_name;
 use super::options::ReadOptions;
 use super::rows::Row;
-use super::{EXPIRES_AT, excerpt};
+use super::source::Source;
+use super::{EXPIRES_AT, at, excerpt};
+use crate::error::Result;
 
 /// An object's fields in order. Unlike a map, it keeps a repeated name.
 struct Fields<'a>(Vec<(String, &'a RawValue)>);
@@ -52,6 +55,15 @@ pub fn is_comment(text: &str) -> bool {
     text.starts_with("//") || text.starts_with('#')
 }
 
+/// Skips the comments that JSON lines may start with.
+pub fn below_comments<'a>(source: &'a Source, options: &ReadOptions) -> Result<impl BufRead + use<'a>> {
+    let mut text = BufReader::new(source.text(options.skip_lines)?);
+    while let Ok([b'#', ..] | [b'/', b'/', ..]) = text.fill_buf().map(<[u8]>::trim_ascii_start) {
+        text.skip_until(b'\n').map_err(at(&source.name))?;
+    }
+    Ok(text)
+}
+
 /// The row on a line, or `None` for a blank line or a skipped null.
 pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>, String> {
     let text = text.trim().trim_start_matches('\u{feff}');
@@ -65,7 +77,8 @@ pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>
         {
             return Ok(Some(Row { line, key, value, ..Row::default() }));
         }
-        return Err("expected one object per line, found an array; convert it with `jq -c '.[]'`".to_owned());
+        let remedy = "write an object with a key and a value, or two strings without --key-column and --value-column";
+        return Err(format!("{} is not a pair; {remedy}", excerpt(text)));
     }
     let mut fields: Fields = serde_json::from_str(text.strip_suffix(',').unwrap_or(text)).map_err(|error| {
         let remedy = if error.is_eof() { "; if objects span lines, convert them with `jq -c .`" } else { "" };

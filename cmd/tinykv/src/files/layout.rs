@@ -84,17 +84,20 @@ impl Layout {
         notes: &mut Vec<String>,
     ) -> Result<Self> {
         let declared = declared_delimiter(source, options)?;
-        let is_postgres = format == InputFormat::Postgres;
-        let known = options.delimiter.or(declared).or((is_postgres || format == InputFormat::Tsv).then_some('\t'));
+        let implied = matches!(format, InputFormat::Tsv | InputFormat::Postgres).then_some('\t');
+        let is_postgres_csv = format == InputFormat::PostgresCsv;
+        let known = options.delimiter.or(declared).or(implied);
         let skipped = options.skip_lines + u64::from(declared.is_some());
         let candidates = known.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref);
         let mut samples: Vec<_> =
-            candidates.iter().map(|each| Sample::read(source, *each, is_postgres, skipped, options)).collect();
+            candidates.iter().map(|each| Sample::read(source, *each, format, skipped, options)).collect();
         let named = samples.iter().enumerate().find_map(|(index, sample)| Some((index, sample.find_header(options)?)));
         let (sample, header) = match named {
             Some((index, header)) => (samples.swap_remove(index), Some(header)),
             None => {
-                let mut sample = samples.swap_remove(choose_delimiter(source, &samples, notes)?);
+                // PostgreSQL's default is the comma.
+                let index = if is_postgres_csv { 0 } else { choose_delimiter(source, &samples, notes)? };
+                let mut sample = samples.swap_remove(index);
                 if let Some(error) = sample.error.take() {
                     return Err(error);
                 }
@@ -113,7 +116,7 @@ impl Layout {
         };
         match header {
             Some(header) => {
-                check_title(source, &sample.rows[..header], &sample.rows[header], notes)?;
+                check_title(source, &sample.rows[..header], &sample.rows[header], is_postgres_csv, notes)?;
                 layout.use_header(source, &sample.rows[header], options, notes)?;
             }
             None => layout.use_positions(source, &sample.rows, options, notes)?,
@@ -121,6 +124,7 @@ impl Layout {
         layout.doubts_quotes = layout.dialect.delimiter == '\t'
             && !layout.dialect.trims_start
             && layout.dialect.has_quotes
+            && !layout.dialect.is_postgres
             && !sample.shows_quoting(source, skipped, header);
         if layout.key == layout.value {
             let column = layout.key + 1;
@@ -165,6 +169,12 @@ impl Layout {
         self.header_line = header.line;
         self.width = names.len().max(self.key.max(self.value) + 1);
 
+        // PostgreSQL writes a header only on request.
+        if self.dialect.is_postgres && !options.header && options.key_column.is_none() && options.value_column.is_none()
+        {
+            let (line, row) = (header.line, excerpt(&names.join(", ")));
+            notes.push(format!("line {line}: taking {row} as the header; pass --no-header if it is a pair"));
+        }
         let is_unused = |column| ![Some(self.key), Some(self.value), self.expiry].contains(&Some(column));
         let unused: Vec<_> = (0..names.len()).filter(|column| is_unused(*column)).map(|c| excerpt(&names[c])).collect();
         if !unused.is_empty() {
@@ -244,10 +254,11 @@ struct Sample {
 }
 
 impl Sample {
-    fn read(source: &Source, delimiter: char, is_postgres: bool, skipped: u64, options: &ReadOptions) -> Self {
+    fn read(source: &Source, delimiter: char, format: InputFormat, skipped: u64, options: &ReadOptions) -> Self {
+        let is_postgres = format.is_postgres();
         let dialect = Dialect {
             delimiter,
-            has_quotes: !options.no_quotes && !is_postgres,
+            has_quotes: if is_postgres { format == InputFormat::PostgresCsv } else { !options.no_quotes },
             is_postgres,
             has_comments: options.comments,
             has_hash_keys: options.no_comments || is_postgres,
@@ -275,8 +286,12 @@ impl Sample {
         let names =
             [options.key_column.as_deref().unwrap_or("key"), options.value_column.as_deref().unwrap_or("value")];
         let has_column = |row, name| is_name(name) && columns_named(row, name).next().is_some();
-        // PostgreSQL writes no title.
-        let candidates = if options.format == Some(InputFormat::Postgres) { 1 } else { SAMPLE_ROWS };
+        // PostgreSQL writes no title, but a spreadsheet may have added one to its CSV.
+        let candidates = match options.format {
+            Some(InputFormat::Postgres) => 1,
+            Some(InputFormat::PostgresCsv) if options.header => 1,
+            _ => SAMPLE_ROWS,
+        };
         self.rows
             .iter()
             .take(candidates)
@@ -369,10 +384,16 @@ fn choose_delimiter(source: &Source, samples: &[Sample], notes: &mut Vec<String>
     }
 }
 
-/// Accepts the rows above the header only if none of them could be a pair.
-fn check_title(source: &Source, title: &[Record], header: &Record, notes: &mut Vec<String>) -> Result<()> {
+/// Accepts the rows above the header only if none of them could be a pair. With NULLs, even `a,` could.
+fn check_title(
+    source: &Source,
+    title: &[Record],
+    header: &Record,
+    has_nulls: bool,
+    notes: &mut Vec<String>,
+) -> Result<()> {
     let filled = |row: &Record| row.fields.iter().filter(|field| !field.trim().is_empty()).count();
-    if let Some(row) = title.iter().find(|row| filled(row) > 1 && !row.resembles_comment()) {
+    if let Some(row) = title.iter().find(|row| has_nulls || (filled(row) > 1 && !row.resembles_comment())) {
         let (line, above) = (header.line, header.line - 1);
         let reason = format!("this row could be a pair, but line {line} looks like the header");
         let remedy = format!("pass --skip-lines {above} to start there, or --no-header if every row is a pair");

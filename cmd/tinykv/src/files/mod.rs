@@ -9,6 +9,7 @@
 //!   if it has no mark and reads as well as another program's text.
 //! - Memory depends on the longest row, not on the number of rows.
 
+mod array;
 mod backslashes;
 mod etcd;
 mod expiry;
@@ -30,6 +31,7 @@ mod spelling;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod truncation;
 
 use std::path::Path;
 

@@ -50,10 +50,10 @@ pub struct ReadOptions {
     /// Read every line that starts with # as a pair.
     #[arg(long, conflicts_with = "comments")]
     pub(super) no_comments: bool,
-    /// What a JSON null or PostgreSQL's \N means as a value. By default it is refused.
+    /// What a JSON null or PostgreSQL's NULL means as a value. By default it is refused.
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(super) nulls: Option<Nulls>,
-    /// In PostgreSQL's text format, keep a column that looks like bytea as text.
+    /// In PostgreSQL's formats, keep a column that looks like bytea as text.
     #[arg(long)]
     pub(super) no_bytea: bool,
     /// Accept a row with a value and an empty key.
@@ -67,17 +67,17 @@ pub struct ReadOptions {
 impl ReadOptions {
     /// The flags that were passed, but mean nothing in `format`.
     pub(super) fn unused_in(&self, format: InputFormat) -> Vec<&'static str> {
-        use InputFormat::{Csv, Etcd, Jsonl, Postgres, Tsv};
-        let (is_csv, is_table) = (matches!(format, Csv | Tsv), matches!(format, Csv | Tsv | Postgres));
+        use InputFormat::{Csv, Etcd, Jsonl, Postgres, PostgresCsv, Tsv};
+        let (is_csv, is_table) = (matches!(format, Csv | Tsv), matches!(format, Csv | Tsv | Postgres | PostgresCsv));
         let flags = [
             ("--delimiter", self.delimiter.is_some(), is_table),
             ("--header", self.header, is_table),
             ("--no-header", self.no_header, is_table),
             ("--trim", self.trim, is_table),
             ("--quotes", self.quotes, is_csv),
-            ("--no-quotes", self.no_quotes, is_table),
+            ("--no-quotes", self.no_quotes, is_table && format != PostgresCsv),
             ("--nulls", self.nulls.is_some(), !is_csv && (format != Etcd || self.nulls == Some(Nulls::Empty))),
-            ("--no-bytea", self.no_bytea, format == Postgres),
+            ("--no-bytea", self.no_bytea, format.is_postgres()),
             ("--backslashes", self.backslashes.is_some(), is_csv || format == Jsonl),
             ("--key-column", self.key_column.is_some(), format != Etcd),
             ("--value-column", self.value_column.is_some(), format != Etcd),
@@ -101,9 +101,13 @@ impl ReadOptions {
 pub(super) enum InputFormat {
     Csv,
     Tsv,
+    /// JSON Lines, or a JSON array.
+    #[value(alias = "json")]
     Jsonl,
     /// The default text format of PostgreSQL's \copy.
     Postgres,
+    /// The CSV format of PostgreSQL's \copy, with its NULL and bytea.
+    PostgresCsv,
     /// The output of `etcdctl get -w json`.
     Etcd,
 }
@@ -114,8 +118,12 @@ impl InputFormat {
             Self::Csv => Some(Format::Csv),
             Self::Tsv => Some(Format::Tsv),
             Self::Jsonl => Some(Format::Jsonl),
-            Self::Postgres | Self::Etcd => None,
+            Self::Postgres | Self::PostgresCsv | Self::Etcd => None,
         }
+    }
+
+    pub(super) fn is_postgres(self) -> bool {
+        matches!(self, Self::Postgres | Self::PostgresCsv)
     }
 
     pub(super) fn description(self) -> &'static str {
@@ -123,6 +131,7 @@ impl InputFormat {
             Self::Csv | Self::Tsv => "a table",
             Self::Jsonl => "JSON Lines",
             Self::Postgres => "PostgreSQL's text format",
+            Self::PostgresCsv => "PostgreSQL's CSV format",
             Self::Etcd => "etcdctl's JSON",
         }
     }

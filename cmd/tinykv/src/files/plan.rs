@@ -5,7 +5,7 @@ use super::options::ReadOptions;
 use super::reading::Reading;
 use super::rows::{Decoding, Row, Rows, Syntax};
 use super::source::Source;
-use super::{EXPIRES_AT, Entry, excerpt};
+use super::{EXPIRES_AT, Entry, excerpt, postgres, truncation};
 use crate::error::Result;
 
 /// The highest values of the stores' `storage.max-key-size` and `raftstore.max-entry-size`.
@@ -20,6 +20,8 @@ pub struct Plan {
     pub summary: Summary,
     /// What the user should know about how the file is read.
     pub notes: Vec<String>,
+    /// Why the input may be incomplete.
+    pub warnings: Vec<String>,
 }
 
 /// Facts about all pairs of an input.
@@ -37,16 +39,18 @@ pub struct Summary {
 impl Plan {
     /// Reads and checks all of `source`, for an import of raw or transactional data.
     pub fn new(source: Source, options: &ReadOptions, is_raw: bool) -> Result<Self> {
-        let mut notes = Vec::new();
+        let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         let reading = Reading::detect(&source, options, &mut notes)?;
-        let explain = |error| reading.explain(error);
-        let (source, syntax, decoding) = reading.prepare(source, options, &mut notes).map_err(explain)?;
-        let mut plan = Self { source, syntax, decoding, summary: Summary::default(), notes };
-        let (summary, remarks) = plan.check_rows(is_raw).map_err(explain)?;
+        let prepared = reading.prepare(&source, options, &mut notes, &mut warnings);
+        let (derived, syntax, decoding) = prepared.map_err(|error| reading.explain(&source, error))?;
+        let source = derived.unwrap_or(source);
+        let mut plan = Self { source, syntax, decoding, summary: Summary::default(), notes, warnings };
+        let (summary, remarks) = plan.check_rows(is_raw).map_err(|error| reading.explain(&plan.source, error))?;
         plan.source.check_unchanged()?;
         plan.summary = summary;
-        let Remarks { comments, unquoted, padded, odd, ignored } = remarks;
-        plan.notes.extend([comments, unquoted, padded, odd, ignored].into_iter().flatten());
+        let Remarks { comments, unquoted, padded, odd, ignored, null, bytea, cut } = remarks;
+        plan.notes.extend([comments, unquoted, padded, odd, ignored, null, bytea].into_iter().flatten());
+        plan.warnings.extend(cut);
         Ok(plan)
     }
 
@@ -57,10 +61,15 @@ impl Plan {
     fn check_rows(&self, is_raw: bool) -> Result<(Summary, Remarks)> {
         let (mut summary, mut remarks) = (Summary::default(), Remarks::default());
         let (mut rows, mut digest) = (self.syntax.rows(&self.source), crc64fast::Digest::new());
+        let (csv_remedy, mut last_key) = (postgres::csv_remedy(&self.syntax), None);
         while let Some(row) = rows.read()? {
             let entry = row.to_entry(self.decoding).and_then(|entry| self.check(entry, is_raw));
             let entry = entry.map_err(|reason| self.source.error(row.line, reason))?;
             self.remark(&row, &mut remarks);
+            if let Some(remedy) = &csv_remedy {
+                remarks.compare_with_postgres(&row, &entry, remedy);
+            }
+            last_key = Some(entry.key.clone());
             for number in [entry.key.len() as u64, entry.value.len() as u64, entry.expires_at.unwrap_or(u64::MAX)] {
                 digest.write(&number.to_le_bytes());
             }
@@ -78,6 +87,10 @@ impl Plan {
             let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
             remarks.comments = Some(format!("line {line}: skipping a comment{more}; --no-comments refuses such lines"));
         }
+        remarks.cut = match rows.unterminated() {
+            Some(line) => Some(truncation::warning(line, last_key.as_deref())),
+            None => (summary.pairs == 0 && !self.source.is_derived).then(|| truncation::NO_PAIRS.to_owned()),
+        };
         summary.checksum = digest.sum64();
         Ok((summary, remarks))
     }
@@ -98,10 +111,20 @@ impl Plan {
     }
 
     /// Notes the first row of each kind that is valid, but perhaps not what its author meant.
-    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, .. }: &mut Remarks) {
+    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, bytea, .. }: &mut Remarks) {
         let (line, is_table) = (row.line, self.syntax.layout.is_some());
         if let (None, Some(field)) = (&unquoted, &row.unquoted_field) {
             *unquoted = Some(format!("line {line}: removing the quotes of {field}; --no-quotes keeps them as text"));
+        }
+        if unquoted.is_none() && matches!(self.decoding, Decoding::Postgres { .. }) {
+            let remedy = "if they are CSV quoting, pass --format postgres-csv --delimiter tab";
+            let text = row.texts().find(|text| postgres::is_quoted(text)).map(excerpt);
+            *unquoted = text.map(|text| format!("line {line}: keeping the quotes of {text}; {remedy}"));
+        }
+        if bytea.is_none() && !self.syntax.options.no_bytea {
+            let kept = row.texts().enumerate().find(|(column, text)| self.decoding.keeps_bytea(text, *column));
+            let cause = "because not every field of its column is a bytea";
+            *bytea = kept.map(|(_, text)| format!("line {line}: keeping {} as text, {cause}", excerpt(text)));
         }
         if padded.is_none() && is_table && !self.syntax.options.trim {
             let text = row.texts().find(|text| text.starts_with(' ') || text.ends_with(' ')).map(excerpt);
@@ -116,12 +139,13 @@ impl Plan {
             }
         }
         if let (None, Some(name)) = (&ignored, &row.ignored_field) {
-            *ignored = Some(format!("line {line}: ignoring other fields, such as {}", excerpt(name)));
+            *ignored =
+                Some(format!("{}: ignoring other fields, such as {}", self.source.position(line), excerpt(name)));
         }
     }
 }
 
-/// At most one note of each kind.
+/// At most one note or warning of each kind.
 #[derive(Default)]
 struct Remarks {
     comments: Option<String>,
@@ -129,6 +153,26 @@ struct Remarks {
     padded: Option<String>,
     odd: Option<String>,
     ignored: Option<String>,
+    null: Option<String>,
+    bytea: Option<String>,
+    cut: Option<String>,
+}
+
+impl Remarks {
+    /// Notes a row of a plain table that would mean something else in PostgreSQL's CSV.
+    fn compare_with_postgres(&mut self, row: &Row, entry: &Entry, remedy: &str) {
+        let line = row.line;
+        if self.null.is_none() && row.is_omitted {
+            self.null = Some(format!("line {line}: the value is empty; if it is a NULL in PostgreSQL's CSV, {remedy}"));
+        }
+        for (text, stored) in row.texts().zip([&entry.key, &entry.value]) {
+            if self.bytea.is_none() && postgres::csv_bytea(text).is_some_and(|bytes| bytes != *stored) {
+                let text = excerpt(text);
+                self.bytea =
+                    Some(format!("line {line}: {text} is not read as PostgreSQL's bytea; if it is one, {remedy}"));
+            }
+        }
+    }
 }
 
 /// One pass over the pairs.

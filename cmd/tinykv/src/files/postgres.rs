@@ -1,19 +1,25 @@
-//! The text format of PostgreSQL's `COPY` and `\copy`: tabs, no quoting, backslash escapes, and `\N` for NULL.
+//! The formats of PostgreSQL's `COPY` and `\copy`. Text has tabs, no quoting, backslash escapes, and `\N` for NULL.
+//! CSV has no escapes, and an unquoted empty field for NULL.
 //!
-//! Such a file is also valid as plain tab-separated text. Invariant: without a flag, its escapes are neither decoded
-//! nor kept without a note.
+//! Such a file is also valid as a plain table. Invariant: without a flag, its escapes, NULLs and `bytea` values are
+//! neither decoded nor kept without a note.
 
 use bytes::Bytes;
 
 use super::backslashes::{has_drive, is_json};
 use super::excerpt;
+use super::layout::delimiter_argument;
 use super::options::ReadOptions;
+use super::origin::Origin;
+use super::records::{Dialect, Record};
 use super::rows::{Decoding, Syntax};
 use super::source::{Lines, Source};
 use crate::error::Result;
 
-pub const NULL: &str = r"\N";
+const NULL: &str = r"\N";
 pub const REMEDY: &str = r"pass --format postgres if PostgreSQL's \copy wrote the file";
+const TEXT_BYTEA: &str = r"\\x";
+const CSV_BYTEA: &str = r"\x";
 const END: &str = r"\.";
 
 /// A line, and an excerpt of a field on it.
@@ -44,6 +50,10 @@ impl Survey {
                 survey.marker.get_or_insert((line, excerpt(END)));
                 break;
             }
+            // A cut within the last escape must not change how the other rows are read.
+            if text.ends_with('\\') && survey.is_conclusive() && !has_drive(text) {
+                break;
+            }
             let (text, has_tab) = (text.trim_end_matches(['\r', '\n']), text.contains('\t'));
             if text.trim().is_empty() || (text.starts_with('#') && (!has_tab || options.comments)) {
                 continue;
@@ -58,6 +68,10 @@ impl Survey {
             }
         }
         has_rows.then_some(survey)
+    }
+
+    fn is_conclusive(&self) -> bool {
+        self.plain.is_none() && (self.marker.is_some() || (self.escape.is_some() && self.has_doubled))
     }
 
     fn add(&mut self, line: u64, field: &str) -> Option<()> {
@@ -114,7 +128,7 @@ impl Survey {
     }
 }
 
-fn is_quoted(field: &str) -> bool {
+pub fn is_quoted(field: &str) -> bool {
     field.strip_prefix('"').is_some_and(|rest| rest.ends_with('"'))
 }
 
@@ -131,16 +145,44 @@ pub fn check_rest_is_blank(lines: &mut Lines) -> Result<()> {
             return Err(source.error(line, format!("text follows the end marker `{END}`; remove one or the other")));
         }
     }
+    // The marker shows that the data is complete.
+    lines.unterminated = None;
     Ok(())
+}
+
+pub fn is_null(record: &Record, column: usize, dialect: Dialect) -> bool {
+    match (dialect.is_postgres, dialect.has_quotes) {
+        (false, _) => false,
+        (true, true) => record.is_omitted(column),
+        (true, false) => record.fields.get(column).is_some_and(|field| field == NULL),
+    }
+}
+
+/// How to read a plain table as PostgreSQL's CSV, if it could be that.
+pub fn csv_remedy(syntax: &Syntax) -> Option<String> {
+    let Dialect { delimiter, has_quotes, is_postgres, .. } = syntax.layout.as_ref()?.dialect;
+    (has_quotes && !is_postgres && syntax.origin != Origin::MarkedExport).then(|| match delimiter {
+        ',' => "pass --format postgres-csv".to_owned(),
+        other => format!("pass --format postgres-csv --delimiter {}", delimiter_argument(other)),
+    })
 }
 
 /// The file has no types, so a column counts as `bytea` if all its fields are spelled like one.
 pub fn decoding(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Result<Decoding> {
     let (mut rows, mut is_bytea, mut first) = (syntax.rows(source), [!syntax.options.no_bytea; 2], [None; 2]);
+    let is_csv = syntax.layout.as_ref().is_some_and(|layout| layout.dialect.has_quotes);
+    let prefix = if is_csv { CSV_BYTEA } else { TEXT_BYTEA };
     while is_bytea.contains(&true) {
         let Some(row) = rows.read()? else { break };
         for (column, text) in row.texts().enumerate() {
-            is_bytea[column] &= bytea(text).is_some();
+            let was_bytea = is_bytea[column] && first[column].is_some();
+            is_bytea[column] &= hex_after(prefix, text).is_some();
+            // A cut within the last field must not turn the whole column into text.
+            let is_partial = || prefix.starts_with(text) || hex_after(prefix, &format!("{text}0")).is_some();
+            if was_bytea && !is_bytea[column] && rows.unterminated().is_some() && is_partial() {
+                let reason = format!("{} is an incomplete bytea; --no-bytea reads the column as text", excerpt(text));
+                return Err(source.error(row.line, reason));
+            }
             first[column].get_or_insert(row.line);
         }
     }
@@ -149,12 +191,21 @@ pub fn decoding(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Re
             notes.push(format!("line {line}: decoding the {name} as bytea; --no-bytea keeps their hex digits"));
         }
     }
-    Ok(Decoding::Postgres { is_bytea })
+    Ok(if is_csv { Decoding::PostgresCsv { is_bytea } } else { Decoding::Postgres { is_bytea } })
 }
 
 /// The bytes of a field such as `\\x00ff`.
 pub fn bytea(field: &str) -> Option<Bytes> {
-    let pairs = field.strip_prefix(r"\\x")?.as_bytes().chunks(2);
+    hex_after(TEXT_BYTEA, field)
+}
+
+/// The bytes of a CSV field such as `\x00ff`.
+pub fn csv_bytea(field: &str) -> Option<Bytes> {
+    hex_after(CSV_BYTEA, field)
+}
+
+fn hex_after(prefix: &str, field: &str) -> Option<Bytes> {
+    let pairs = field.strip_prefix(prefix)?.as_bytes().chunks(2);
     pairs.map(|pair| Some(number(pair, 16, 2)).filter(|(_, length)| *length == 2).map(|(byte, _)| byte)).collect()
 }
 

@@ -8,12 +8,14 @@ use super::origin::{Origin, export_syntax};
 use super::postgres::{self, Survey};
 use super::rows::{Decoding, Syntax};
 use super::source::Source;
-use super::{Format, backslashes, etcd};
+use super::{Format, array, backslashes, etcd, truncation};
 use crate::error::{Error, Result};
 
 /// The format of an input.
 pub struct Reading {
     format: InputFormat,
+    /// Whether JSON rows are the elements of an array.
+    is_array: bool,
     export: Option<Syntax>,
     /// What to add to an error, because the input may have another format.
     hint: Option<&'static str>,
@@ -21,14 +23,16 @@ pub struct Reading {
 
 impl Reading {
     pub fn detect(source: &Source, options: &ReadOptions, notes: &mut Vec<String>) -> Result<Self> {
-        let only = |format| Ok(Self { format, export: None, hint: None });
+        let is_array = array::detect(source, options);
+        let only = |format| Ok(Self { format, is_array, export: None, hint: None });
         let (named, guessed) = match options.format {
+            // These two read no whole line. An export is no array, and has none of etcd's fields.
+            None if etcd::detect(source, is_array, options, notes) => return only(InputFormat::Etcd),
+            None | Some(InputFormat::Jsonl) if is_array => return only(InputFormat::Jsonl),
             Some(format) => match format.of_export() {
                 Some(format) => (format, format),
                 None => return only(format),
             },
-            // This reads no whole line, and an export has none of etcd's fields.
-            None if etcd::detect(source, options, notes) => return only(InputFormat::Etcd),
             None => guess_format(source, options).map(|guess| (Format::of(&source.name).unwrap_or(guess), guess))?,
         };
         let export = export_syntax(source, guessed, options)?;
@@ -39,18 +43,19 @@ impl Reading {
             && survey.decide(source, options, notes)?
         {
             let hint = Some("the file is read as PostgreSQL's text format, unless you pass --backslashes literal");
-            return Ok(Self { format: InputFormat::Postgres, export, hint });
+            return Ok(Self { format: InputFormat::Postgres, is_array, export, hint });
         }
-        Ok(Self { format: format.into(), export, hint: survey.map(|_| postgres::REMEDY) })
+        Ok(Self { format: format.into(), is_array, export, hint: survey.map(|_| postgres::REMEDY) })
     }
 
-    /// The source that has the rows, and how to read them.
+    /// The source that has the rows, unless `source` itself does, and how to read them.
     pub fn prepare(
         &self,
-        source: Source,
+        source: &Source,
         options: &ReadOptions,
         notes: &mut Vec<String>,
-    ) -> Result<(Source, Syntax, Decoding)> {
+        warnings: &mut Vec<String>,
+    ) -> Result<(Option<Source>, Syntax, Decoding)> {
         let unused = options.unused_in(self.format).join(" ");
         if !unused.is_empty() {
             let kind = self.format.description();
@@ -61,25 +66,35 @@ impl Reading {
             (Some(syntax), _) => syntax.clone(),
             (None, InputFormat::Etcd) => {
                 let for_pairs = ReadOptions { allow_empty_key: options.allow_empty_key, ..ReadOptions::default() };
-                return Ok((etcd::flatten(&source, options, notes)?, other(None, for_pairs), Decoding::Base64));
+                let pairs = etcd::flatten(source, options, notes, warnings)?;
+                return Ok((Some(pairs), other(None, for_pairs), Decoding::Base64));
             }
             (None, InputFormat::Jsonl) => other(None, options.clone()),
-            (None, format) => other(Some(Layout::detect(&source, format, options, notes)?), options.clone()),
+            (None, format) => other(Some(Layout::detect(source, format, options, notes)?), options.clone()),
         };
-        let decoding = if self.format == InputFormat::Postgres {
-            postgres::decoding(&source, &syntax, notes)?
+        let has_elements = self.is_array && self.format == InputFormat::Jsonl;
+        let elements = has_elements.then(|| array::flatten(source, options)).transpose()?;
+        let source = elements.as_ref().unwrap_or(source);
+        let decoding = if self.format.is_postgres() {
+            postgres::decoding(source, &syntax, notes)?
         } else {
-            match options.backslashes.map_or_else(|| backslashes::detect(&source, &syntax, notes), Ok)? {
+            match options.backslashes.map_or_else(|| backslashes::detect(source, &syntax, notes), Ok)? {
                 Backslashes::Literal => Decoding::Literal,
                 Backslashes::Escapes => Decoding::Escapes,
             }
         };
-        Ok((source, syntax, decoding))
+        Ok((elements, syntax, decoding))
     }
 
-    pub fn explain(&self, mut error: Error) -> Error {
-        if let (Error::Line { reason, .. }, Some(hint)) = (&mut error, self.hint) {
-            reason.extend(["; ", hint]);
+    /// Adds the other possible causes of an error: a cut, or another format.
+    pub fn explain(&self, source: &Source, mut error: Error) -> Error {
+        if let Error::Line { line, reason, .. } = &mut error {
+            if let Some(hint) = self.hint {
+                reason.extend(["; ", hint]);
+            }
+            if !reason.contains(truncation::REMEDY) && source.ends_within(*line) {
+                reason.extend([". The line has no line end: ", truncation::REMEDY]);
+            }
         }
         error
     }

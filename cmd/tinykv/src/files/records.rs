@@ -3,8 +3,8 @@
 //! The `csv` crate never reports malformed quoting: it drops the quotes of `"a" b`, and an unclosed quote takes the
 //! rest of the file into one field. An import must refuse both. A property test compares the two on valid input.
 
-use super::postgres;
 use super::source::{Lines, MAX_ROW_BYTES};
+use super::{postgres, truncation};
 use crate::error::Result;
 
 /// More than any spreadsheet has. It bounds the memory for a line of nothing but delimiters.
@@ -16,7 +16,8 @@ pub struct Dialect {
     pub delimiter: char,
     /// Whether a field may be enclosed in double quotes.
     pub has_quotes: bool,
-    /// Whether a backslash protects a delimiter, and `\.` ends the data.
+    /// Whether PostgreSQL's rules apply: fields can be NULL, and `\.` ends the data. With quotes this is its CSV
+    /// format, and without them its text format, in which a backslash protects a delimiter.
     pub is_postgres: bool,
     /// Whether lines that start with `#` are skipped.
     pub has_comments: bool,
@@ -82,6 +83,11 @@ impl Record {
         }
     }
 
+    /// Whether a field is empty and unquoted, which is how PostgreSQL's CSV spells NULL.
+    pub fn is_omitted(&self, column: usize) -> bool {
+        self.fields.get(column).is_some_and(String::is_empty) && !self.quoted.contains(&column)
+    }
+
     /// The first field with a line break.
     pub fn multiline_column(&self) -> Option<usize> {
         self.quoted.iter().copied().find(|column| self.fields[*column].contains(['\r', '\n']))
@@ -123,7 +129,10 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
                     field.push_str(rest);
                     match lines.read()? {
                         Some((_, next)) if field.len() <= MAX_ROW_BYTES => rest = next,
-                        _ => return Err(source.error(line, format!("a quote is never closed; {QUOTE_REMEDY}"))),
+                        _ => {
+                            let reason = format!("a quote is never closed: {}", truncation::REMEDY);
+                            return Err(source.error(line, format!("{reason}. Otherwise {QUOTE_REMEDY}")));
+                        }
                     }
                 }
             }
@@ -132,7 +141,7 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
             let mut is_escaped = false;
             let end = rest.find(|c| {
                 let ends = matches!(c, '\r' | '\n') || (c == dialect.delimiter && !is_escaped);
-                is_escaped = dialect.is_postgres && c == '\\' && !is_escaped;
+                is_escaped = dialect.is_postgres && !dialect.has_quotes && c == '\\' && !is_escaped;
                 ends
             });
             let (text, after) = rest.split_at(end.unwrap_or(rest.len()));

@@ -20,14 +20,27 @@ pub enum Decoding {
     Postgres {
         is_bytea: [bool; 2],
     },
+    PostgresCsv {
+        is_bytea: [bool; 2],
+    },
     Base64,
 }
 
 impl Decoding {
+    /// Whether a field of PostgreSQL is spelled like a `bytea`, but stays text.
+    pub fn keeps_bytea(self, text: &str, column: usize) -> bool {
+        match self {
+            Self::Postgres { is_bytea } => !is_bytea[column] && postgres::bytea(text).is_some(),
+            Self::PostgresCsv { is_bytea } => !is_bytea[column] && postgres::csv_bytea(text).is_some(),
+            Self::Literal | Self::Escapes | Self::Base64 => false,
+        }
+    }
+
     /// `column` is 0 for a key and 1 for a value.
     fn apply(self, text: &str, column: usize) -> Result<Bytes, String> {
         let decoded = match self {
-            Self::Literal => Ok(Bytes::copy_from_slice(text.as_bytes())),
+            Self::PostgresCsv { is_bytea } if is_bytea[column] => postgres::csv_bytea(text).ok_or("expected bytea"),
+            Self::Literal | Self::PostgresCsv { .. } => Ok(Bytes::copy_from_slice(text.as_bytes())),
             Self::Escapes => unescape(text).ok_or(
                 "a backslash must be followed by xNN or another backslash; --backslashes literal keeps backslashes \
                  as text",
@@ -48,6 +61,8 @@ pub struct Row {
     pub value: String,
     /// Whether the value is not to be decoded: it is JSON other than a string, or stands for a null.
     pub is_verbatim: bool,
+    /// Whether the value is an empty field without quotes.
+    pub is_omitted: bool,
     /// Empty if the pair never expires.
     pub expiry: String,
     /// A JSON field that is not imported.
@@ -68,16 +83,17 @@ impl Row {
         Ok(Entry { key, value, expires_at: expiry::parse(self.expiry.trim())? })
     }
 
-    /// Replaces PostgreSQL's NULLs. `None` if the row is skipped.
-    fn without_nulls(mut self, options: &ReadOptions) -> Result<Option<Self>, String> {
-        if self.value == postgres::NULL {
+    /// Replaces PostgreSQL's NULLs, given whether the key, value and expiry are one. `None` if the row is skipped.
+    fn without_nulls(mut self, nulls: [bool; 3], options: &ReadOptions) -> Result<Option<Self>, String> {
+        let [has_null_key, has_null_value, has_null_expiry] = nulls;
+        if has_null_value {
             let Some(value) = options.null_value()? else { return Ok(None) };
             (self.value, self.is_verbatim) = (value.to_owned(), true);
         }
-        if self.key == postgres::NULL {
+        if has_null_key {
             return Err("the key is null; fill it in, or leave the row out".to_owned());
         }
-        if self.expiry == postgres::NULL {
+        if has_null_expiry {
             self.expiry.clear();
         }
         Ok(Some(self))
@@ -164,12 +180,17 @@ impl Syntax {
             let remedy = "pass --no-quotes to keep them, or --quotes to remove them";
             return Err(format!("the quotes of {field} may be text in a tab-separated file; {remedy}"));
         }
-        let multiline = record.multiline_column().filter(|_| delimiter == '\t' && !self.options.quotes);
+        let multiline = record
+            .multiline_column()
+            .filter(|_| delimiter == '\t' && !self.options.quotes && !layout.dialect.is_postgres);
         let unquoted_field = unquoted_field.or_else(|| Some(excerpt(&format!("\"{}\"", record.fields[multiline?]))));
+        let is_null = |column| postgres::is_null(&record, column, layout.dialect);
+        let nulls = [is_null(layout.key), is_null(layout.value), layout.expiry.is_some_and(is_null)];
+        let is_omitted = record.is_omitted(layout.value);
         let mut take = |column: usize| record.fields.get_mut(column).map(std::mem::take).unwrap_or_default();
         let (key, value, expiry) = (take(layout.key), take(layout.value), layout.expiry.map(take).unwrap_or_default());
-        let row = Row { line: record.line, key, value, expiry, unquoted_field, ..Row::default() };
-        if layout.dialect.is_postgres { row.without_nulls(&self.options) } else { Ok(Some(row)) }
+        let row = Row { line: record.line, key, value, is_omitted, expiry, unquoted_field, ..Row::default() };
+        row.without_nulls(nulls, &self.options)
     }
 }
 
@@ -192,6 +213,11 @@ pub struct Rows<'a> {
 }
 
 impl Rows<'_> {
+    /// The number of the latest line, if it lacks a whole line end.
+    pub fn unterminated(&self) -> Option<u64> {
+        self.lines.unterminated
+    }
+
     pub fn read(&mut self) -> Result<Option<Row>> {
         let (source, options) = (self.lines.source, &self.syntax.options);
         loop {

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-use super::{at, is_standard_stream};
+use super::{at, is_standard_stream, truncation};
 use crate::error::{Error, Result};
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub struct Source {
     /// The length and modification time when it was opened.
     version: (u64, SystemTime),
     /// Whether its lines are the pairs of the user's file, and not the lines of that file.
-    is_derived: bool,
+    pub is_derived: bool,
 }
 
 impl Source {
@@ -99,9 +99,19 @@ impl Source {
         Err(Error::Usage(format!("{} changed during the import; import it again", self.name.display())))
     }
 
+    /// What a message calls a line.
+    pub fn position(&self, line: u64) -> String {
+        format!("{} {line}", if self.is_derived { "pair" } else { "line" })
+    }
+
+    /// Whether the input ends within `line`. This reads all lines up to that one.
+    pub fn ends_within(&self, line: u64) -> bool {
+        matches!(self.lines(line.saturating_sub(1)).read(), Ok(Some((_, text))) if !text.ends_with(['\r', '\n']))
+    }
+
     pub fn error(&self, line: u64, reason: impl Into<String>) -> Error {
         if self.is_derived {
-            return Error::Usage(format!("{} pair {line}: {}", self.name.display(), reason.into()));
+            return Error::Usage(format!("{} {}: {}", self.name.display(), self.position(line), reason.into()));
         }
         Error::Line { path: self.name.clone(), line, reason: reason.into() }
     }
@@ -124,6 +134,8 @@ impl Source {
             state: State::Reading,
             skipped,
             number: 0,
+            has_bare_returns: false,
+            unterminated: None,
         }
     }
 }
@@ -146,6 +158,8 @@ enum State {
     Ended,
     /// A malformed byte follows the decoded text.
     Malformed,
+    /// The input ends within a character.
+    Incomplete,
 }
 
 struct Text<'a>(Lines<'a>);
@@ -157,9 +171,7 @@ impl Read for Text<'_> {
             match lines.state {
                 State::Reading => lines.decode_chunk().map_err(|error| io::Error::other(error.to_string()))?,
                 State::Ended => break,
-                State::Malformed => {
-                    return Err(io::Error::other(format!("the text is not valid {}", lines.source.encoding.name())));
-                }
+                State::Malformed | State::Incomplete => return Err(io::Error::other(lines.decoding_failure())),
             }
         }
         let length = (&lines.text.as_bytes()[lines.taken..]).read(buffer)?;
@@ -179,6 +191,10 @@ pub struct Lines<'a> {
     state: State,
     skipped: u64,
     number: u64,
+    /// Whether the first line ends with CR alone. Otherwise a final CR may be half of a line end.
+    has_bare_returns: bool,
+    /// The number of the latest line, if it lacks a whole line end.
+    pub unterminated: Option<u64>,
 }
 
 impl Lines<'_> {
@@ -191,6 +207,10 @@ impl Lines<'_> {
             }
             self.number += 1;
             self.taken += length;
+            let last = self.text.as_bytes()[self.taken - 1];
+            let is_terminated = last == b'\n' || (last == b'\r' && self.has_bare_returns);
+            self.has_bare_returns |= self.number == 1 && last == b'\r';
+            self.unterminated = (!is_terminated).then_some(self.number);
             if self.number > self.skipped {
                 return Ok(Some((self.number, &self.text[self.taken - length..self.taken])));
             }
@@ -209,11 +229,7 @@ impl Lines<'_> {
             }
             let reason = match self.state {
                 State::Ended => return Ok(rest.len()),
-                State::Malformed => format!(
-                    "the text is not valid {}; name its encoding, such as --encoding windows-1252 (Western European), \
-                     windows-1251 (Cyrillic), shift_jis or gbk, or save the file as UTF-8",
-                    self.source.encoding.name()
-                ),
+                State::Malformed | State::Incomplete => self.decoding_failure(),
                 State::Reading if rest.len() > MAX_ROW_BYTES => {
                     format!("the line is longer than the limit of {} MiB", MAX_ROW_BYTES >> 20)
                 }
@@ -224,6 +240,18 @@ impl Lines<'_> {
             };
             return Err(self.source.error(self.number + 1, reason));
         }
+    }
+
+    fn decoding_failure(&self) -> String {
+        let reason = format!(
+            "the text is not valid {}; name its encoding, such as --encoding windows-1252 (Western European), \
+             windows-1251 (Cyrillic), shift_jis or gbk, or save the file as UTF-8",
+            self.source.encoding.name()
+        );
+        if self.state == State::Incomplete {
+            return format!("the last character is incomplete: {}. Otherwise {reason}", truncation::REMEDY);
+        }
+        reason
     }
 
     fn decode_chunk(&mut self) -> Result<()> {
@@ -239,6 +267,7 @@ impl Lines<'_> {
         self.state = match result {
             DecoderResult::InputEmpty if length == 0 => State::Ended,
             DecoderResult::InputEmpty => State::Reading,
+            DecoderResult::Malformed(..) if length == 0 => State::Incomplete,
             DecoderResult::Malformed(..) => State::Malformed,
             DecoderResult::OutputFull => unreachable!("invariant: the buffer has room for any chunk"),
         };

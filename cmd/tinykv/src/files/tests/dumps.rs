@@ -4,8 +4,10 @@ use serde_json::Value;
 
 use super::*;
 
-const POSTGRES: &str = include_str!("../../../tests/files/postgres.txt");
-const ETCD: &str = include_str!("../../../tests/files/etcdctl.json");
+pub const POSTGRES: &str = include_str!("../../../tests/files/postgres.txt");
+pub const POSTGRES_CSV: &str = include_str!("../../../tests/files/postgres.csv");
+pub const POSTGRES_BYTEA: &str = include_str!("../../../tests/files/postgres-bytea.csv");
+pub const ETCD: &str = include_str!("../../../tests/files/etcdctl.json");
 
 #[test]
 fn postgres_text_is_decoded_with_or_without_header_and_end_marker() {
@@ -70,6 +72,8 @@ fn etcdctl_json_is_decoded_however_jq_has_shaped_it() {
         assert_eq!(read_with_note("-", &content, "1 pair with a lease"), expected);
         assert_eq!(read("a.jsonl", Vec::from_iter(content.encode_utf16().flat_map(u16::to_le_bytes))), expected);
     }
+    assert_eq!(read("-", format!("{:#}", response["kvs"])), expected);
+    assert_eq!(read("a.json", format!("[{ETCD}]")), expected);
     assert_eq!(read("- --format etcd", response["kvs"].to_string()), expected);
     assert_eq!(read("-", r#"{"header":{"revision":5}}"#), []);
     let large = ETCD.replace("QzpcVXNlcnM=", &"YWFh".repeat(50_000));
@@ -89,7 +93,6 @@ fn an_incomplete_etcd_dump_is_reported() {
         (&ETCD[..ETCD.len() - 5], "the whole output"),
         (second_page.as_str(), "--nulls empty"),
         (keys_only, "--nulls empty"),
-        (r#"{"header":{},"count":4}"#, "--count-only"),
         (r#"{"kvs":[{"value":"YQ=="}]}"#, "no key"),
         (damaged.as_str(), "pair 3: `AP8`: expected base64"),
     ];
@@ -106,4 +109,71 @@ fn other_json_lines_are_not_taken_for_base64() {
     assert_eq!(read_with_note("-", line, "--format etcd"), [entry("name", "Anna")]);
     assert_eq!(read("-", line.replace("Anna", "Ada")), [entry("name", "Ada")]);
     assert_eq!(read("-", r#"{"header":{},"key":"name","value":"Anna"}"#), [entry("name", "Anna")]);
+}
+
+/// The first flags that `message` tells the user to pass.
+fn advice(message: &str) -> String {
+    let (_, flags) = message.split_once("pass ").unwrap_or_else(|| panic!("no advice: {message}"));
+    flags.split("; ").next().unwrap().split(", ").next().unwrap().replace('\'', "")
+}
+
+#[test]
+fn the_advice_for_null_in_csv_works() {
+    let expected = [entry("a", "two\nlines, \"x\""), entry("c", ""), entry(r"d\", r"\N"), entry("e", "Zoë")];
+    let plain = plan("a.csv", POSTGRES_CSV).unwrap();
+    assert_eq!(pairs_of(&plain)[1], entry("b", ""));
+    let command = format!("a.csv {}", advice(&plain.notes.concat()));
+    assert_refused(&command, POSTGRES_CSV, 4, &["the value is null"]);
+    let nulls = advice(&plan(&command, POSTGRES_CSV).err().unwrap().to_string());
+    assert_eq!(read(&format!("{command} {nulls}"), POSTGRES_CSV), expected);
+    assert_refused(&command, "a,1\n,2\n", 2, &["the key is null"]);
+    assert_eq!(read(&command, "# a,1\n , \n"), [entry("# a", "1"), entry(" ", " ")]);
+    assert!(plan("a.csv", "key,value\na,\"\"\n").unwrap().notes.is_empty());
+}
+
+#[test]
+fn the_advice_for_bytea_in_csv_works() {
+    let expected = [entry("a", b"\0\xff\x10"), entry("c", ""), entry("d", "AB")];
+    for content in [",", ";", "\t"].map(|delimiter| POSTGRES_BYTEA.replace(',', delimiter)) {
+        let flags = advice(&plan("-", &content).err().unwrap().to_string());
+        assert_eq!(read(&format!("- {flags} --nulls skip"), &content), expected);
+        assert_eq!(read(&format!("- {flags} --nulls skip --no-bytea"), &content)[0], entry("a", r"\x00ff10"));
+    }
+    for (command, more) in [("-", "b,\\x\n"), ("- --backslashes literal", ""), ("- --backslashes escapes", "")] {
+        let content = format!("key,value\na,\\x4142\n{more}");
+        let flags = advice(&plan(command, &content).unwrap().notes.concat());
+        assert_eq!(read(&format!("{command} {flags}"), content)[0], entry("a", "AB"));
+    }
+}
+
+#[test]
+fn a_postgres_row_is_not_silently_taken_for_the_header() {
+    for (format, content) in [("postgres", "key\tvalue\nb\t2\n"), ("postgres-csv", "key,value\nb,2\n")] {
+        let command = format!("- --format {format}");
+        assert_eq!(read_with_note(&command, content, "--no-header"), [entry("b", "2")]);
+        assert_eq!(read(&format!("{command} --no-header"), content), [entry("key", "value"), entry("b", "2")]);
+        assert!(plan(&format!("{command} --header"), content).unwrap().notes.is_empty());
+    }
+}
+
+#[test]
+fn a_postgres_dump_that_a_spreadsheet_has_saved_is_not_silently_misread() {
+    let command = "- --format postgres-csv --nulls skip";
+    assert_eq!(read(command, "key;value\na;1,5\n"), [entry("a", "1,5")]);
+    assert_eq!(read(command, "a,x;y\n"), [entry("a", "x;y")]);
+    assert_refused(command, "Report,\nkey,value\na,1\n", 1, &["--skip-lines 1", "--no-header"]);
+    assert_eq!(read(&format!("{command} --header"), "id,name\nkey,value\n"), [entry("key", "value")]);
+    assert_eq!(read_with_note(command, "a,\"\"\nb,\\x00\n", "not every field")[1], entry("b", r"\x00"));
+
+    let quoted = "a\t\"5\"\" disk\"\n";
+    let flags = advice(&plan("- --format postgres --no-header", quoted).unwrap().notes.concat());
+    assert_eq!(read(&format!("- {flags}"), quoted), [entry("a", "5\" disk")]);
+}
+
+#[test]
+fn an_etcd_response_with_only_a_count_names_both_causes() {
+    let plan = plan("-", format!(r#"{ETCD}{{"header":{{}},"count":4}}"#)).unwrap();
+    let warning = plan.warnings.concat();
+    assert!(warning.contains("revision filter") && warning.contains("--count-only"), "{warning}");
+    assert_eq!(plan.summary.pairs, 4);
 }

@@ -1,5 +1,7 @@
 //! Files as people save them, and exports that must come back unchanged.
 
+mod arrays;
+mod cuts;
 mod dumps;
 mod guesses;
 mod released;
@@ -32,7 +34,7 @@ struct Flags {
 /// `command` is the file's name, followed by flags.
 fn plan(command: &str, content: impl AsRef<[u8]>) -> Result<Plan> {
     let words: Vec<_> = command.split(' ').collect();
-    let Flags { raw, options } = Flags::parse_from(&words);
+    let Flags { raw, options } = Flags::try_parse_from(&words).unwrap();
     Plan::new(Source::spool(Path::new(words[0]), content.as_ref(), options.encoding)?, &options, raw)
 }
 
@@ -40,6 +42,10 @@ fn plan(command: &str, content: impl AsRef<[u8]>) -> Result<Plan> {
 fn read(command: &str, content: impl AsRef<[u8]>) -> Vec<Entry> {
     let content = content.as_ref();
     let plan = plan(command, content).unwrap_or_else(|error| panic!("{error}: {}", content.escape_ascii()));
+    pairs_of(&plan)
+}
+
+fn pairs_of(plan: &Plan) -> Vec<Entry> {
     let mut entries = plan.entries();
     std::iter::from_fn(|| entries.read().unwrap()).collect()
 }
@@ -205,7 +211,7 @@ fn a_malformed_file_is_refused_with_the_cause() {
         ("a.csv --raw", "key,value,expires_at\na,1,soon\n", "line 2: expires_at `soon` is not a UTC time"),
         ("a.csv", long_key.as_str(), "line 2: the key has 65537 bytes"),
         ("a.xlsx", "PK\x03\x04", "save the sheet as \"CSV UTF-8\""),
-        ("a.json", "[\n{\"key\":1,\"value\":1}\n]", "line 1: expected one object per line"),
+        ("a.json", "[\"a\",\"b\",\"c\"]\n", "is not a pair"),
         ("a.jsonl", r#"{"key":"a"}"#, "the field `value` is missing"),
         ("a.jsonl", r#"{"key":"a","value":1,"value":2}"#, "`value` appears twice"),
         ("a.jsonl", r#"{"key":"a","value":"\ud800"}"#, "invalid string"),
@@ -226,7 +232,7 @@ fn every_guess_is_reported() {
         ("key,value\na,Zo\\xc3\\xab\n", "line 2: decoding the escapes"),
         ("key,value\n#one\na,1\n# two\n", "line 2: skipping a comment, and 1 more"),
         ("key\tvalue\na\t\"1,5\"\n", "line 2: removing the quotes of `\"1,5\"`; --no-quotes"),
-        ("key,value\n# of seats,\n", "`# of seats` as a pair; --comments"),
+        ("key,value\n# of seats,4\n", "`# of seats` as a pair; --comments"),
         ("key, value\na, 1\n", "--skip-lines 1 --no-header keeps it"),
         ("// one\n{\"key\":1,\"value\":1}\n", "line 1: skipping a comment;"),
         ("key,value\na, 1\n", "line 2: keeping the spaces"),
