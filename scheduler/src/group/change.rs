@@ -38,10 +38,10 @@ pub(super) fn encode(batch: WriteBatch) -> Result<Bytes> {
     Ok(Change { writes }.encode_to_vec().into())
 }
 
-/// The change that puts these pairs.
-pub(super) fn encode_pairs(pairs: impl Iterator<Item = (Bytes, Bytes)>) -> Bytes {
-    let writes = pairs.map(|(key, value)| Write { key, value: Some(value) }).collect();
-    Change { writes }.encode_to_vec().into()
+/// Adds a put to an encoded change. Protobuf merges concatenated messages.
+pub(super) fn append_put(change: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    let writes = vec![Write { key: Bytes::copy_from_slice(key), value: Some(Bytes::copy_from_slice(value)) }];
+    Change { writes }.encode(change).expect("invariant: a vector grows as needed");
 }
 
 /// Adds a change to a batch. The empty entry with which a leader begins changes nothing.

@@ -25,6 +25,7 @@ use storage::{Cf, Cursor, Durability, Engine, Reader, WriteBatch};
 
 use super::change;
 use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES};
+use super::snapshots::{SnapshotBuilder, StateImage};
 use crate::state::records::{CLUSTER_ID, MEMBERS, key_of, put_message};
 use crate::state::{self, Cluster, Options};
 
@@ -57,7 +58,7 @@ impl Identity {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Applied {
+pub(super) struct Applied {
     #[prost(uint64, tag = "1")]
     index: u64,
     #[prost(message, optional, tag = "2")]
@@ -126,6 +127,7 @@ pub(super) struct Log<E> {
     now: Standing,
     /// The first corruption that a read has found.
     corruption: OnceLock<storage::Error>,
+    pub(super) snapshots: SnapshotBuilder,
 }
 
 /// Writes that belong together, and where the log stands behind them.
@@ -154,7 +156,7 @@ impl<E: Engine> Log<E> {
             applied: applied.index,
             members: applied.members.unwrap_or_default(),
         };
-        Ok(Self { engine, now, corruption: OnceLock::new() })
+        Ok(Self { engine, now, corruption: OnceLock::new(), snapshots: SnapshotBuilder::default() })
     }
 
     pub(super) fn corruption(&self) -> Option<&storage::Error> {
@@ -336,22 +338,16 @@ impl<E: Engine> Storage for Log<E> {
         Ok(self.now.last)
     }
 
-    /// The state is a few megabytes in most clusters, so it is read at once, and kept nowhere.
     fn snapshot(&self, request_index: u64, _: u64) -> raft_core::Result<Snapshot> {
-        let state = self.engine.snapshot();
-        let Applied { index, members } = load(&state, APPLIED).map_err(|error| self.failed(error))?.unwrap_or_default();
-        if index < request_index {
+        let image = self.snapshots.take(&self.engine).map_err(|error| self.failed(error))?;
+        let StateImage { applied: Applied { index, members }, data } =
+            image.ok_or(Error::SnapshotTemporarilyUnavailable)?;
+        // During the build, the log may have been compacted, or the recipient may have joined.
+        let has_old_members = index < self.now.applied && members.as_ref() != Some(&self.now.members);
+        if index < request_index.max(self.now.truncated.index) || has_old_members {
             return Err(Error::SnapshotTemporarilyUnavailable);
         }
         let metadata = SnapshotMetadata { conf_state: members, index, term: self.term(index)? };
-        let mut cursor = state.passing_cursor(Cf::Default, None, None).map_err(|error| self.failed(error))?;
-        cursor.seek_to_first();
-        let data = change::encode_pairs(std::iter::from_fn(|| {
-            let pair = cursor.valid().then(|| (cursor.key().to_vec().into(), cursor.value().to_vec().into()));
-            cursor.next();
-            pair
-        }));
-        cursor.status().map_err(|error| self.failed(error))?;
         Ok(Snapshot { data, metadata: Some(metadata) })
     }
 }
@@ -369,7 +365,7 @@ fn put(batch: &mut WriteBatch, key: &'static [u8], message: &impl Message) {
     batch.put(Cf::Raft, key, message.encode_to_vec());
 }
 
-fn load<M: Message + Default>(engine: &impl Reader, key: &[u8]) -> storage::Result<Option<M>> {
+pub(super) fn load<M: Message + Default>(engine: &impl Reader, key: &[u8]) -> storage::Result<Option<M>> {
     engine.get(Cf::Raft, key)?.map(|value| decode(key, &value)).transpose()
 }
 

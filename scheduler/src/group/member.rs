@@ -23,6 +23,7 @@ use super::disk::Disk;
 use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
 use super::reach::Reach;
+use super::snapshots::SnapshotBuilder;
 use super::status::{Peers, STATUS};
 use super::writes::Writes;
 use super::{LEASE_MS, change, joining, settings};
@@ -145,6 +146,7 @@ impl<E: Engine> Member<E> {
 
     /// One tick of the clock, [`super::TICK_MS`] after the last one or later.
     pub fn tick(&mut self, now_ms: u64) {
+        self.snapshots().tick();
         self.node.tick();
         self.reach.tick(now_ms, self.node.raft.leader_id());
         self.tick_peers();
@@ -245,6 +247,10 @@ impl<E: Engine> Member<E> {
     /// Messages to a member were lost.
     pub fn report_unreachable(&mut self, member_id: u64) {
         self.node.report_unreachable(member_id);
+    }
+
+    pub(crate) fn snapshots(&mut self) -> &mut SnapshotBuilder {
+        &mut self.node.mut_store().snapshots
     }
 
     /// How sending a snapshot to a member went.

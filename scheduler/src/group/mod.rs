@@ -13,7 +13,7 @@
 //! - Timestamps must also increase, so a leader issues them only under a *lease*. It renews the lease with a quorum on
 //!   every tick, for a time in which that quorum elects no other leader. Without a lease, a request waits until a
 //!   quorum has confirmed the leader, as in ReadIndex.
-//! - Ticks and messages never wait for the disk (`writes.rs`).
+//! - Ticks and messages never wait for the disk (`writes.rs`), or for a large snapshot (`snapshots.rs`).
 //!
 //! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`), and so does one whose
 //! disk is slow, hung or full (`disk.rs`). An operator can request a transfer too (`transfer.rs`).
@@ -33,6 +33,7 @@ pub(crate) mod reach;
 #[cfg(any(feature = "shell", test))]
 mod redundancy;
 pub(crate) mod settings;
+pub(crate) mod snapshots;
 pub(crate) mod status;
 #[cfg(any(feature = "shell", test))]
 pub(crate) mod transfer;

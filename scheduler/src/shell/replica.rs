@@ -1,5 +1,5 @@
-//! This scheduler's member of the group, behind one mutex. One thread ticks it, and another performs its writes without
-//! holding the mutex.
+//! This scheduler's member of the group, behind one mutex. One thread ticks it, and two others perform its writes and
+//! build large snapshots without holding the mutex.
 //!
 //! A write waits for the others on the thread that wants it. Their answers come in through the same runtime, so every wait here first gives the
 //! thread's place to other tasks ([`blocking`]).
@@ -20,11 +20,14 @@ use tokio::sync::watch;
 use super::clock::Clock;
 use super::transport::{Reports, Transport};
 use crate::group::engine::undetermined;
+use crate::group::snapshots::StateImage;
 use crate::group::{Member, Position, Proposer, TICK_MS, View, not_leading};
 
 /// Members that are there exchange messages with every tick.
 const SILENCE: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_millis(TICK_MS);
+/// A snapshot up to this size is read under the mutex.
+const INLINE_SNAPSHOT_BYTES: usize = 4 << 20;
 
 /// What to do about a corrupted database.
 pub(super) const CORRUPTION_REMEDY: &str = "Stop this scheduler and move its data directory aside. If a majority of \
@@ -38,6 +41,8 @@ pub(crate) struct Replica<E: Engine> {
     changed: Condvar,
     /// Wakes the thread that writes.
     has_write: Condvar,
+    /// Wakes the thread that builds snapshots.
+    needs_snapshot: Condvar,
     is_stopping: AtomicBool,
     view: watch::Sender<View>,
     /// The members that the group last named in a response.
@@ -69,6 +74,7 @@ impl<E: Engine> Replica<E> {
             member: Mutex::new(member),
             changed: Condvar::new(),
             has_write: Condvar::new(),
+            needs_snapshot: Condvar::new(),
             is_stopping: AtomicBool::new(false),
             view,
             introduced: Mutex::default(),
@@ -201,6 +207,9 @@ impl<E: Engine> Replica<E> {
         if member.has_write() {
             self.has_write.notify_one();
         }
+        if member.snapshots().is_requested() {
+            self.needs_snapshot.notify_one();
+        }
         if let (Some(error), None) = (member.corruption(), self.corruption()) {
             error!(self.logger, "cannot read its state, and will not lead";
                 "error" => %error, "remedy" => CORRUPTION_REMEDY);
@@ -282,10 +291,15 @@ impl<E: Engine> Replica<E> {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Starts to tick and to write, until the result is dropped.
+    /// Runs the threads until the result is dropped.
     pub(crate) fn start(self: &Arc<Self>) -> std::io::Result<Threads<E>> {
+        self.lock().snapshots().offload_above(INLINE_SNAPSHOT_BYTES);
         let mut threads = Threads { replica: self.clone(), handles: Vec::new() };
-        for (name, run) in [("raft-tick", Self::keep_ticking as fn(&Self)), ("raft-write", Self::keep_writing)] {
+        for (name, run) in [
+            ("raft-tick", Self::keep_ticking as fn(&Self)),
+            ("raft-write", Self::keep_writing),
+            ("raft-snapshot", Self::keep_building_snapshots),
+        ] {
             let replica = self.clone();
             threads.handles.push(std::thread::Builder::new().name(name.into()).spawn(move || run(&replica))?);
         }
@@ -309,6 +323,14 @@ impl<E: Engine> Replica<E> {
             if !self.drive(|member, _| self.check_write(member.finish_write(result, send))) {
                 std::thread::sleep(TICK);
             }
+        }
+    }
+
+    fn keep_building_snapshots(&self) {
+        let is_idle = |member: &mut Member<E>| !self.is_stopping() && !member.snapshots().is_requested();
+        while self.needs_snapshot.wait_while(self.lock(), is_idle).is_ok() && !self.is_stopping() {
+            let image = StateImage::read(&self.engine, None);
+            self.lock().snapshots().finish(image);
         }
     }
 
@@ -370,7 +392,7 @@ fn publish(sender: &watch::Sender<View>, new: View) {
     });
 }
 
-/// The threads that tick and write.
+/// The threads that tick, write and build snapshots.
 pub(crate) struct Threads<E: Engine> {
     replica: Arc<Replica<E>>,
     handles: Vec<JoinHandle<()>>,
@@ -381,6 +403,7 @@ impl<E: Engine> Drop for Threads<E> {
         // Under the mutex, so that no waiter misses the notifications.
         self.replica.with_member(|_| self.replica.is_stopping.store(true, Ordering::Relaxed));
         self.replica.has_write.notify_one();
+        self.replica.needs_snapshot.notify_one();
         self.replica.changed.notify_all();
         for thread in self.handles.drain(..) {
             // Its panic was printed already.

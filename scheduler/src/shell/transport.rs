@@ -28,6 +28,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+use super::replica::blocking;
 use crate::group::Identity;
 
 /// Messages that wait for a stream.
@@ -184,7 +185,7 @@ impl Dialer {
             let (pieces, outgoing) = mpsc::channel(16);
             let fed = async {
                 while let Some((message, _permit)) = messages.recv().await {
-                    if !send_pieces(&pieces, &message).await {
+                    if !send_pieces(&pieces, message.encode_to_vec()).await {
                         break;
                     }
                 }
@@ -205,7 +206,7 @@ impl Dialer {
     async fn send_snapshot(self: Arc<Self>, address: String, message: Message) {
         let (pieces, outgoing) = mpsc::channel(4);
         let fed = async {
-            let sent = send_pieces(&pieces, &message).await;
+            let sent = send_pieces(&pieces, blocking(|| message.encode_to_vec())).await;
             drop(pieces);
             sent
         };
@@ -243,8 +244,8 @@ impl Dialer {
 }
 
 /// Returns false if the stream is over.
-async fn send_pieces(stream: &mpsc::Sender<Piece>, message: &Message) -> bool {
-    let mut rest = Bytes::from(message.encode_to_vec());
+async fn send_pieces(stream: &mpsc::Sender<Piece>, message: Vec<u8>) -> bool {
+    let mut rest = Bytes::from(message);
     loop {
         let data = rest.split_to(rest.len().min(PIECE));
         let continues = !rest.is_empty();

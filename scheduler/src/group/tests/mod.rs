@@ -7,5 +7,6 @@ mod etcd;
 mod faults;
 mod members;
 mod partitions;
+mod snapshots;
 mod transfer;
 mod world;
