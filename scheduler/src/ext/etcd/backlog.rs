@@ -76,7 +76,7 @@ impl Backlog {
     }
 }
 
-fn revision_of(event: &Event) -> i64 {
+pub(super) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 

@@ -73,6 +73,16 @@ impl Watch {
         self.next = self.next.max(revision);
     }
 
+    /// Removes the events after `revision` from those just read, so that the next read returns them.
+    #[cfg(feature = "shell")]
+    pub(crate) fn unread_after(&mut self, revision: i64, events: &mut Vec<Event>) {
+        use super::backlog::revision_of;
+
+        while let Some(event) = events.pop_if(|event| revision_of(event) > revision) {
+            self.next = revision_of(&event);
+        }
+    }
+
     /// A watch that begins now, and is therefore entitled to every event that the history still has.
     pub(super) fn start(request: &WatchCreateRequest, history: &History) -> Self {
         let watch = Self::new(request, history.revision());

@@ -117,8 +117,16 @@ impl SubscribedWatch {
 
     /// The next batch of events.
     pub(super) fn news<E: Engine>(&mut self, etcd: &Etcd<E>) -> News {
+        self.news_up_to(etcd, etcd.revision())
+    }
+
+    /// The next batch of events, without those after `revision`.
+    pub(super) fn news_up_to<E: Engine>(&mut self, etcd: &Etcd<E>, revision: i64) -> News {
         self.skip_unrelated();
-        let news = etcd.news(&mut self.watch);
+        let mut news = etcd.news(&mut self.watch);
+        if let News::Events(events) = &mut news {
+            self.watch.unread_after(revision, events);
+        }
         self.skip_unrelated();
         news
     }

@@ -1,6 +1,7 @@
 //! `etcdserverpb.Watch`: one task for each stream, with all its watches.
 //!
 //! Nothing is queued for a slow client: its watches read further events only when it has taken the previous ones.
+//! Invariant: a progress notification follows all events up to its revision, and precedes all later ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -125,7 +126,7 @@ impl<E: Engine> Stream<E> {
                 _ = progress.tick() => self.send_progress().await?,
             }
             let revision = *revisions.borrow_and_update();
-            self.send_events(revision).await?;
+            self.send_events(revision, asked).await?;
             if asked && self.watches.values_mut().all(|followed| followed.has_reached(revision)) {
                 asked = false;
                 self.send(revision, WatchResponse { watch_id: NO_WATCH, ..WatchResponse::default() }).await?;
@@ -207,13 +208,18 @@ impl<E: Engine> Stream<E> {
         Ok(id)
     }
 
-    /// Sends one batch of events to each watch that has some up to this revision.
-    async fn send_events(&mut self, revision: i64) -> Result<(), End> {
+    /// Sends one batch of events to each watch that has some up to this revision. If a progress notification for it is
+    /// due, newer events wait: the notification would move the client back to before them.
+    async fn send_events(&mut self, revision: i64, is_progress_due: bool) -> Result<(), End> {
         let behind = self.watches.iter_mut().filter_map(|(id, it)| (!it.watch.is_up_to(revision)).then_some(*id));
         let behind: Vec<i64> = behind.collect();
         for watch_id in behind {
             let Some(followed) = self.watches.get_mut(&watch_id) else { continue };
-            let (news, now) = self.node.queue_for_etcd(|etcd| Ok((followed.watch.news(etcd), etcd.revision()))).await?;
+            let read = |etcd: &mut Etcd<E>| {
+                let now = if is_progress_due { revision } else { etcd.revision() };
+                Ok((followed.watch.news_up_to(etcd, now), now))
+            };
+            let (news, now) = self.node.queue_for_etcd(read).await?;
             match news {
                 News::Events(events) if events.is_empty() => {}
                 News::Events(events) => {
