@@ -18,8 +18,10 @@ use crate::connection::Answer;
 use crate::error::{Error, Result};
 use crate::scheduler_client::SchedulerClient;
 
-/// Keys per request. The scheduler limits all keys and values together to 64 MiB.
+/// Keys per request. The scheduler limits all keys and values together to at most 256 MiB.
 const PAGE: i64 = 1024;
+/// A snapshot enlarges its pages to need about this many at most, because each response counts all remaining keys.
+const MAX_PAGES: i64 = 32;
 /// How often a read starts again because its revision was compacted.
 const RESTARTS: usize = 5;
 /// As a range's start it is the least key, and as its end it means unbounded.
@@ -160,12 +162,13 @@ impl SchedulerClient {
     }
 
     async fn read_etcd_pages(&self) -> Result<(i64, Vec<Pair>)> {
-        let (mut key, mut revision, mut pairs) = (NUL, 0, Vec::new());
+        let (mut key, mut revision, mut limit, mut pairs) = (NUL, 0, PAGE, Vec::new());
         loop {
-            let request = RangeRequest { key, range_end: NUL, limit: PAGE, revision, ..Default::default() };
+            let request = RangeRequest { key, range_end: NUL, limit, revision, ..Default::default() };
             let page = self.etcd_range(request).await?;
             if revision == 0 {
                 revision = page.header.ok_or(Error::MissingField { method: "Range", field: "header" })?.revision;
+                limit = PAGE.max(page.count / MAX_PAGES);
             }
             let next = page.kvs.last().filter(|_| page.more).map(|last| [&last.key[..], b"\0"].concat());
             pairs.extend(page.kvs.into_iter().filter(|found| found.lease == 0).map(|found| (found.key, found.value)));

@@ -499,3 +499,25 @@ tests:
             exp_annotations:
               summary: "A scheduled backup reports backup-unpruned. Run tinykv-ctl health."
               manual: docs/operate/scheduled-backups.md#chains-that-are-not-pruned
+
+  - interval: 1m
+    input_series:
+      - series: 'tinykv_scheduler_etcd_used_bytes{cluster="bad",instance="p1"}'
+        values: 52x70
+      - series: 'tinykv_scheduler_etcd_quota_bytes{cluster="bad",instance="p1"}'
+        values: 256x70
+      - series: 'tinykv_scheduler_etcd_quota_bytes{cluster="bad",instance="p2"}'
+        values: 64x70
+      - series: 'tinykv_scheduler_etcd_used_bytes{cluster="good",instance="p1"}'
+        values: 51x70
+      - series: 'tinykv_scheduler_etcd_quota_bytes{cluster="good",instance="p1"}'
+        values: 64x70
+    alert_rule_test:
+      - { alertname: TinyKVEtcdQuotaAlmostFull, eval_time: 0m, exp_alerts: [] }
+      - alertname: TinyKVEtcdQuotaAlmostFull
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad }
+            exp_annotations:
+              summary: "The etcd API's keys use more than 80% of their quota."
+              manual: docs/reference/compatibility/etcd.md#the-quota

@@ -102,6 +102,16 @@ groups:
           summary: "The store at {{ $labels.instance }} rejects writes because its disk is full."
           manual: docs/operate/disks.md#a-full-disk
 
+      # Any scheduler may become the leader, so the smallest quota counts. A full one raises TinyKVCriticalProblem too.
+      - alert: TinyKVEtcdQuotaAlmostFull
+        expr: |
+          max by (cluster) (tinykv_scheduler_etcd_used_bytes) / min by (cluster) (tinykv_scheduler_etcd_quota_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The etcd API's keys use more than 80% of their quota."
+          manual: docs/reference/compatibility/etcd.md#the-quota
+
       - alert: TinyKVWriteStalls
         expr: rate(tinykv_engine_write_stall_seconds_total[5m]) > 0.1
         for: 10m

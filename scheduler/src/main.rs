@@ -11,7 +11,7 @@ use clap::Parser;
 use logging::{Format, supervisor};
 use prost::Message;
 use proto::Extended;
-use scheduler::shell::config::{Flags, InitialSchedulers, Settings};
+use scheduler::shell::config::{EtcdQuota, Flags, InitialSchedulers, Settings};
 use scheduler::shell::{Error, Result, process, restore_from};
 use scheduler::state::LocationLabels;
 
@@ -28,6 +28,9 @@ struct Arguments {
     /// Comma-separated store labels that name failure domains, the widest first [default: zone,rack,host].
     #[arg(long, value_name = "KEYS")]
     location_labels: Option<LocationLabels>,
+    /// Quota of the etcd API's keys and values, from 16 to 256 MiB; use the same on each scheduler [default: 64].
+    #[arg(long, value_name = "MIB")]
+    etcd_quota_mib: Option<EtcdQuota>,
     /// Log format: text, or json for one object per line [default: text].
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<Format>,
@@ -53,6 +56,7 @@ fn main() -> ExitCode {
                 if let Some(schedulers) = arguments.initial_schedulers {
                     settings.initial_schedulers = schedulers;
                 }
+                settings.etcd_quota_mib = arguments.etcd_quota_mib.unwrap_or(settings.etcd_quota_mib);
                 run(&arguments.flags, settings)
             })
             .map_err(|error| (if matches!(error, Error::Config(_)) { 2 } else { 1 }, error.to_string())),

@@ -1,6 +1,7 @@
 //! Configuration: defaults, then a TOML file, then flags. Unknown fields are refused, values checked before anything is opened.
 
 mod clock_drift;
+mod etcd_quota;
 mod initial_schedulers;
 pub(super) mod seconds;
 mod settings;
@@ -13,6 +14,7 @@ use security::{CertificateFlags, Settings as SecuritySettings};
 use serde::{Deserialize, Serialize};
 
 pub use self::clock_drift::ClockDrift;
+pub use self::etcd_quota::EtcdQuota;
 pub use self::initial_schedulers::InitialSchedulers;
 pub use self::settings::Settings;
 use super::error::{Error, Result};

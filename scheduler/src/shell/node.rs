@@ -16,6 +16,7 @@ use tonic::{Code, Response, Status};
 
 use super::access::{Loaded, QUEUE_TIMEOUT, SharedCluster};
 use super::clock::Clock;
+use super::config::EtcdQuota;
 use super::ext::clocks::ClusterTime;
 use super::ext::etcd::EtcdState;
 use super::http::{Counters, History, LoadHistory};
@@ -115,7 +116,7 @@ impl<E: Engine> Node<E> {
             lanes: Arc::default(),
             oracle: Loaded::default(),
             reported_session: AtomicU64::new(0),
-            etcd: EtcdState::default(),
+            etcd: EtcdState::new(EtcdQuota::default()),
             is_clock_doubted: Once::new(),
         }
     }

@@ -31,8 +31,9 @@ const TASKS_END: Duration = Duration::from_secs(5);
 /// # Errors
 /// A busy port, an unusable data directory, or the failure that ended the service.
 pub fn run_with(settings: Settings) -> Result<()> {
-    let Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers } = settings;
-    let extra = ExtraOptions { location_labels, max_clock_drift, initial_schedulers };
+    let Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib } =
+        settings;
+    let extra = ExtraOptions { location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib };
     logging::block_sighup();
     listener::raise_file_limit()?;
     let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;

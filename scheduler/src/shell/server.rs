@@ -44,10 +44,10 @@ use tonic_health::pb::health_server::HealthServer;
 use self::gate::{Gate, Started};
 use self::requests::RequestQuotas;
 use super::clock::Clock;
-use super::config::{ClockDrift, InitialSchedulers};
+use super::config::{ClockDrift, EtcdQuota, InitialSchedulers};
 use super::error::{Error, Result};
 use super::ext::clocks::{self, ClockService};
-use super::ext::etcd::{self, EtcdService, Links, ToLeader};
+use super::ext::etcd::{self, EtcdService, EtcdState, Links, ToLeader};
 use super::ext::features::FeatureService;
 use super::ext::health::{self, HealthService};
 use super::ext::keyspaces::KeyspaceService;
@@ -109,6 +109,7 @@ pub(super) struct ExtraOptions {
     pub(super) location_labels: LocationLabels,
     pub(super) max_clock_drift: ClockDrift,
     pub(super) initial_schedulers: InitialSchedulers,
+    pub(super) etcd_quota_mib: EtcdQuota,
 }
 
 /// The configured addresses of the other schedulers.
@@ -326,6 +327,7 @@ pub(super) async fn open<E: Engine>(
         logger.clone(),
     );
     node.location_labels = extra.location_labels;
+    node.etcd = EtcdState::new(extra.etcd_quota_mib);
     Ok((Arc::new(node), threads))
 }
 

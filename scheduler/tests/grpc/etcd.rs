@@ -1,5 +1,7 @@
 //! Etcd's protocol over gRPC: headers, refusals, leases that end, and streams of watches.
 
+mod progress;
+
 use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -313,4 +315,35 @@ async fn a_repeated_campaign_survives_the_cancellation_of_its_first_attempt() {
     assert_eq!(watches.next().await.events[0].kv.as_ref().unwrap().key, "e/3");
     leases.lease_revoke(LeaseRevokeRequest { id: 1 }).await.unwrap();
     timeout(BOUND, &mut campaigns[2]).await.unwrap().unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn etcds_http_routes_are_rejected_by_name() {
+    let scheduler = TestScheduler::start().await;
+    for (request, status, words) in [
+        ("POST /v3/kv/range", " 501 ", "/v3/kv/range: etcd's HTTP/JSON gateway"),
+        ("POST /v3beta/cluster/member/list", " 501 ", "etcd's HTTP/JSON gateway"),
+        ("GET /v3alpha", " 501 ", "etcd's HTTP/JSON gateway"),
+        ("PUT /v2/keys/a?value=1", " 501 ", "etcd's v2 API"),
+        ("GET /version", " 501 ", "etcd's HTTP API"),
+        ("GET /readyz", " 501 ", "use /health and /ready"),
+        ("GET /v30", " 404 ", "not found"),
+    ] {
+        let (head, body) = crate::pages::ask(&scheduler, request, "").await;
+        assert!(head.contains(status) && body.contains(words), "{request}: {head} {body}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_reserved_keys_are_a_problem_until_they_are_deleted() {
+    let scheduler = TestScheduler::start().await;
+    let (client, prefix) = (scheduler.scheduler_client().await, proto::BACKUP_RECORD_PREFIX);
+    let problem =
+        async || client.get_health().await.unwrap().problems.into_iter().find(|it| it.kind == "etcd-quota-full");
+    for number in 0..62 {
+        client.etcd_put(format!("{prefix}{number}").into(), vec![0; 1 << 20].into()).await.unwrap();
+    }
+    assert!(problem().await.unwrap().remedy.contains(prefix));
+    client.etcd_delete(format!("{prefix}0").into()).await.unwrap();
+    assert_eq!(problem().await, None);
 }

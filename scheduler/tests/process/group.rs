@@ -24,6 +24,8 @@ const BOUND: Duration = Duration::from_secs(60);
 pub(super) struct Group {
     folder: TempDir,
     pub addresses: Vec<String>,
+    /// Further flags for the schedulers that start from now on.
+    pub flags: Vec<String>,
     processes: Vec<Option<Child>>,
 }
 
@@ -46,14 +48,19 @@ fn free_address() -> String {
 impl Group {
     /// Three schedulers that all vote.
     pub async fn start() -> Self {
+        Self::start_with(Vec::new()).await
+    }
+
+    pub async fn start_with(flags: Vec<String>) -> Self {
         let addresses = vec![free_address(), free_address(), free_address()];
-        let mut group = Self { folder: tempfile::tempdir().unwrap(), addresses, processes: vec![None, None, None] };
+        let mut group =
+            Self { folder: tempfile::tempdir().unwrap(), addresses, flags, processes: vec![None, None, None] };
         (0..3).for_each(|number| group.run(number));
         group.wait_complete().await;
         group
     }
 
-    fn data_dir(&self, number: usize) -> PathBuf {
+    pub fn data_dir(&self, number: usize) -> PathBuf {
         self.folder.path().join(format!("scheduler-{number}"))
     }
 
@@ -62,7 +69,7 @@ impl Group {
         command.args(["--name", &format!("s{number}"), "--addr", &self.addresses[number], "--data-dir"]);
         command.arg(self.data_dir(number));
         command.arg("--log-file").arg(self.folder.path().join(format!("{number}.log")));
-        command.arg("--location-labels=dc,host");
+        command.arg("--location-labels=dc,host").args(&self.flags);
         if number > 0 || self.processes.iter().any(Option::is_some) {
             let others = self.addresses.iter().enumerate().filter(|(other, _)| *other != number);
             command.arg("--join").arg(others.map(|(_, address)| address.as_str()).collect::<Vec<_>>().join(","));
@@ -82,7 +89,7 @@ impl Group {
         process.wait().unwrap()
     }
 
-    async fn client(&self) -> SchedulerClient {
+    pub async fn client(&self) -> SchedulerClient {
         let logger = Logger::root(Discard, o!());
         SchedulerClient::connect_within(self.addresses.clone(), BOUND, logger).await.unwrap()
     }

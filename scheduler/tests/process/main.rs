@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_types)]
 
 mod etcd;
+mod etcd_quota;
 mod group;
 mod operations;
 
@@ -103,11 +104,15 @@ fn wrong_flags_and_settings_have_their_exit_codes() {
     fails(&["--max-replicas", "many"], 2, &["many"]);
     fails(&["--max-replicas", "0"], 2, &["max-replicas"]);
     fails(&["--location-labels", "zone=a"], 2, &["zone=a", "not a label key"]);
+    fails(&["--etcd-quota-mib", "15"], 2, &["from 16 to 256"]);
+    fails(&["--etcd-quota-mib", "1GiB"], 2, &["without a unit"]);
     fails(&["--log-level", "loud"], 2, &["loud"]);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.toml");
     fs::write(&file, "adress = \"x\"\n").unwrap();
     fails(&["--config", file.to_str().unwrap()], 2, &["adress", "settings.toml"]);
+    fs::write(&file, "etcd-quota-mib = 257\n").unwrap();
+    fails(&["--config", file.to_str().unwrap()], 2, &["from 16 to 256"]);
     fails(&["--config", "/no/such/file"], 2, &["/no/such/file"]);
 }
 
@@ -115,10 +120,11 @@ fn wrong_flags_and_settings_have_their_exit_codes() {
 fn printed_settings_are_what_flags_and_file_lead_to() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.toml");
-    fs::write(&file, "max-replicas = 5\n").unwrap();
+    fs::write(&file, "max-replicas = 5\netcd-quota-mib = 100\n").unwrap();
     let output = run(&["--config", file.to_str().unwrap(), "--addr", "127.0.0.1:7777", "--print-config"]);
     assert!(output.status.success());
     let printed = String::from_utf8(output.stdout).unwrap();
+    assert!(printed.contains("etcd-quota-mib = 100"), "{printed}");
     assert!(printed.contains("max-replicas = 5") && printed.contains("127.0.0.1:7777"), "{printed}");
 }
 

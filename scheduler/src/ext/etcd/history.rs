@@ -72,6 +72,11 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
+    #[cfg(feature = "shell")]
+    pub(super) fn usage(self, quota: usize) -> super::Usage {
+        super::Usage { used: self.live, quota, reserved: self.reserved }
+    }
+
     /// The size that the current version of a key counts towards.
     fn current(&mut self, key: &[u8]) -> &mut usize {
         if key.starts_with(super::DELETED_RANGES_PREFIX.as_bytes()) {

@@ -8,10 +8,11 @@
 //! - `transaction.rs`: what a request reads and changes;
 //! - `leases.rs`, `watch.rs`: leases and watches;
 //! - `backlog.rs`: compacted changes that running watches may not have read yet;
-//! - `serializable.rs`: serializable reads on any member.
+//! - `serializable.rs`: serializable reads on any member;
+//! - `usage.rs`: when a quota is full.
 //!
 //! A change is made in memory, written, and then sealed as a revision; a failed write undoes it. Automatic compaction
-//! keeps memory and disk usage near [`MAX_BYTES`]. The cluster's own keys have a separate limit, so that backups and
+//! keeps memory and disk usage near the quota. The cluster's own keys have a separate limit, so that backups and
 //! restores work when applications have exhausted theirs.
 
 mod backlog;
@@ -20,6 +21,7 @@ mod leases;
 mod refusal;
 mod serializable;
 mod transaction;
+mod usage;
 mod watch;
 
 use bytes::Bytes;
@@ -41,6 +43,7 @@ use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records,
 
 pub use self::refusal::Refusal;
 pub use self::serializable::SerializableReader;
+pub(crate) use self::usage::{MAX_QUOTA_MIB, Usage};
 pub use self::watch::{News, Watch};
 #[cfg(feature = "shell")]
 pub(crate) use self::{
@@ -50,7 +53,7 @@ pub(crate) use self::{
 
 /// Most bytes of a request.
 pub const MAX_REQUEST_BYTES: usize = 3 << 19;
-/// The memory limit of the applications' current keys. Old versions may take half as much again.
+/// The default quota of the applications' current keys. Old versions may take half of this, whatever the quota.
 pub const MAX_BYTES: usize = 64 << 20;
 /// The memory limit of the reserved keys: 1 KiB for each of 65,536 keyspaces, which holds its three records.
 const MAX_RESERVED_BYTES: usize = 65_536 << 10;
@@ -76,6 +79,8 @@ pub struct Etcd<E> {
     leases: Leases,
     /// The memory limit of a response.
     largest_answer: usize,
+    /// The memory limit of the applications' current keys.
+    quota: usize,
 }
 
 impl<E: Engine> Etcd<E> {
@@ -92,12 +97,30 @@ impl<E: Engine> Etcd<E> {
         for kv in history.range(history::keys(&Bytes::new(), &Bytes::from_static(&[0])), i64::MAX) {
             leases.follow(None, kv);
         }
-        Ok(Self { records, history, backlog: Backlog::new(compacted), leases, largest_answer: usize::MAX })
+        Ok(Self {
+            records,
+            history,
+            backlog: Backlog::new(compacted),
+            leases,
+            largest_answer: usize::MAX,
+            quota: MAX_BYTES,
+        })
     }
 
     /// Sets the memory limit of a response. A request that needs more is rejected.
     pub fn limit_answers(&mut self, bytes: usize) {
         self.largest_answer = bytes;
+    }
+
+    /// Sets the quota. If the keys exceed it, they stay, and only writes that add to their size are rejected.
+    #[cfg(feature = "shell")]
+    pub(crate) fn with_quota(self, quota: usize) -> Self {
+        Self { quota, ..self }
+    }
+
+    #[cfg(feature = "shell")]
+    pub(crate) fn usage(&self) -> Usage {
+        self.history.sizes().usage(self.quota)
     }
 
     /// The newest revision; it only grows.
@@ -184,7 +207,7 @@ impl<E: Engine> Etcd<E> {
 
     /// Makes the open changes durable.
     fn seal(&mut self, mut batch: WriteBatch) -> Result<()> {
-        if self.history.has_outgrown(|sizes| sizes.live, MAX_BYTES)
+        if self.history.has_outgrown(|sizes| sizes.live, self.quota)
             || self.history.has_outgrown(|sizes| sizes.reserved, MAX_RESERVED_BYTES)
             || self.history.has_outgrown(|sizes| sizes.deleted_ranges, MAX_DELETED_RANGES_BYTES)
         {

@@ -8,6 +8,7 @@
 
 mod backups;
 mod cautions;
+pub(crate) mod etcd;
 mod labels;
 mod monitor;
 mod network;
@@ -50,6 +51,7 @@ pub struct Observations {
     /// The etcd keys under [`proto::RESTORE_MARKER_PREFIX`], with their values.
     pub restore_markers: Vec<(bytes::Bytes, bytes::Bytes)>,
     pub(crate) pruning_records: Vec<proto::pruning_record::PruningRecord>,
+    pub(crate) etcd_usage: Option<crate::ext::etcd::Usage>,
 }
 
 impl<E: Engine> Cluster<E> {
@@ -65,6 +67,7 @@ impl<E: Engine> Cluster<E> {
         problems.extend(observed.corrupted_schedulers.iter().map(corrupted_scheduler));
         problems.extend_from_slice(&observed.scheduler_problems);
         problems.extend(observed.pruning_records.iter().flat_map(backups::problems));
+        problems.extend(observed.etcd_usage.into_iter().flat_map(etcd::problems));
         problems.extend(self.placement_problems(regions));
         problems.extend(self.label_problems());
         problems.extend(self.clock_problems());

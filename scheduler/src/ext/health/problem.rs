@@ -68,6 +68,7 @@ kinds! {
     BackupUnpruned "backup-unpruned" "A scheduled backup cannot prune its destination.",
     StoreLagging "store-lagging" "A store runs, but its replicas stay behind their leaders.",
     RegionAtRisk "region-at-risk" "The failure of one more store would stop regions.",
+    EtcdQuotaFull "etcd-quota-full" "The etcd API rejects writes that do not fit its quota.",
 }
 
 impl Kind {

@@ -11,7 +11,7 @@
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{ClockDrift, Config, Flags, InitialSchedulers, LogConfig};
+use super::{ClockDrift, Config, EtcdQuota, Flags, InitialSchedulers, LogConfig};
 use crate::shell::error::{Error, Result};
 use crate::state::LocationLabels;
 
@@ -30,6 +30,8 @@ pub struct Settings {
     /// Like `join`, but lists all schedulers. The first creates the cluster once all others have responded that they
     /// are empty, unless `join` is set.
     pub initial_schedulers: InitialSchedulers,
+    /// Quota of the etcd API's keys and values, in MiB; the leader's value applies. Range: 16 to 256.
+    pub etcd_quota_mib: EtcdQuota,
 }
 
 /// The keys of a configuration file.
@@ -45,6 +47,7 @@ pub(super) struct File {
     max_replicas: u32,
     location_labels: LocationLabels,
     max_clock_drift: ClockDrift,
+    etcd_quota_mib: EtcdQuota,
     schedule: super::ScheduleConfig,
     log: Section,
     security: security::Settings,
@@ -83,7 +86,9 @@ impl Default for File {
 }
 
 impl From<Settings> for File {
-    fn from(Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers }: Settings) -> Self {
+    fn from(
+        Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib }: Settings,
+    ) -> Self {
         let Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security } = config;
         let log = Section::new(&log.level, &log.file, log_format);
         Self {
@@ -96,6 +101,7 @@ impl From<Settings> for File {
             max_replicas,
             location_labels,
             max_clock_drift,
+            etcd_quota_mib,
             schedule,
             log,
             security,
@@ -115,13 +121,14 @@ impl From<File> for Settings {
             max_replicas,
             location_labels,
             max_clock_drift,
+            etcd_quota_mib,
             schedule,
             log,
             security,
         } = file;
         let (log_format, log) = (log.format, log.into());
         let config = Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security };
-        Self { config, log_format, location_labels, max_clock_drift, initial_schedulers }
+        Self { config, log_format, location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib }
     }
 }
 

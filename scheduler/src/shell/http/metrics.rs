@@ -96,6 +96,12 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
     if leads && let Ok(records) = node.backup_records() {
         add_backups(&records, &moment);
     }
+    if leads && let Ok(usage) = node.etcd_usage() {
+        let help = "Size of the etcd API's keys and values that counts towards the quota";
+        moment.add_one("tinykv_scheduler_etcd_used_bytes", help, usage.used as u64);
+    }
+    let help = "Quota of the etcd API while this scheduler leads; followers report theirs too";
+    moment.add_one("tinykv_scheduler_etcd_quota_bytes", help, node.etcd.quota.bytes() as u64);
     let build = [(program::version(), 1)];
     moment.add("tinykv_build_info", "Always 1; the label is the program's version", "version", build);
     // Its name need not be unique.

@@ -30,6 +30,7 @@ mod region_scan;
 mod resolved_ts;
 mod safe_points;
 mod status;
+mod unknown;
 
 use std::sync::Arc;
 
@@ -78,7 +79,7 @@ pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security, links: Ar
         .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))
         .nest("/pd/api/v2/keyspaces", keyspaces::routes())
         .route_layer(middleware::from_fn_with_state(site.clone(), changes::guard))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /, /status, /metrics or /pd/api/v1/stores\n") })
+        .fallback(unknown::reject)
         .layer(middleware::from_fn_with_state(site.clone(), let_neighbours_read))
         .with_state(site);
     Routes::from(pages)

@@ -16,21 +16,18 @@ use tonic::codegen::http;
 
 use crate::shell::quota::{Client, Quota, Reservation};
 
-/// Bytes of all large responses. If one connection holds its half, another can still read all keys.
-const ROOM: usize = 4 * crate::ext::etcd::MAX_BYTES;
 /// Responses up to this size need no quota, and are never rejected.
 const SMALL: usize = 64 << 10;
 
 /// The quota that all responses share.
 pub(super) struct AnswerMemory(Quota);
 
-impl Default for AnswerMemory {
-    fn default() -> Self {
-        Self(Quota::new(ROOM))
-    }
-}
-
 impl AnswerMemory {
+    /// If one connection holds its half, another can still read all keys.
+    pub(super) fn new(key_quota: usize) -> Self {
+        Self(Quota::new(4 * key_quota.max(crate::ext::etcd::MAX_BYTES)))
+    }
+
     /// How large an answer may be now.
     pub(super) fn largest(&self, client: Client) -> usize {
         self.0.available(client).max(SMALL)

@@ -5,19 +5,21 @@ use proto::etcdserverpb::auth_server::Auth;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
-    Member, MemberListRequest, MemberListResponse, ResponseHeader, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, AuthStatusRequest, AuthStatusResponse, AuthenticateRequest,
+    AuthenticateResponse, Member, MemberListRequest, MemberListResponse, ResponseHeader, StatusRequest, StatusResponse,
 };
 use proto::pdpb;
-use storage::{Cf, Engine};
+use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::{Answer, EtcdService};
 use crate::ext::etcd::newest_revision;
+use crate::ext::health::etcd::full_quota;
 use crate::state::Error;
 
-/// The etcd whose protocol this is. Clients look whether it is new enough for them.
-const PROTOCOL_VERSION: &str = "3.5.0";
+/// The newest etcd whose behaviour is tested. From this version on, Kubernetes relies on progress notifications for
+/// consistent reads from its cache, and for streaming lists; see `tests/grpc/etcd/progress.rs`.
+const PROTOCOL_VERSION: &str = "3.5.13";
 
 impl<E: Engine> EtcdService<E> {
     fn local<A: Answer>(&self, mut answer: A) -> Result<Response<A>, Status> {
@@ -51,23 +53,41 @@ impl<E: Engine> Cluster for EtcdService<E> {
 
 #[tonic::async_trait]
 impl<E: Engine> Maintenance for EtcdService<E> {
-    /// There are none: keys that take too much memory are refused, and nothing else is.
+    /// Unlike etcd's, the alarm is not stored: it lasts exactly as long as the quota is full.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        match AlarmAction::try_from(request.get_ref().action) {
-            Ok(AlarmAction::Get | AlarmAction::Deactivate) => self.local(AlarmResponse::default()),
+        let AlarmRequest { action, alarm, .. } = request.into_inner();
+        let usage = self.0.etcd_usage().map_err(|error| self.0.refuse_etcd(error))?;
+        let is_selected = matches!(AlarmType::try_from(alarm), Ok(AlarmType::None | AlarmType::Nospace));
+        let alarms = match (AlarmAction::try_from(action), full_quota(usage).filter(|_| is_selected)) {
+            (Ok(AlarmAction::Get | AlarmAction::Deactivate), None) => Vec::new(),
+            (Ok(AlarmAction::Get), Some(_)) => {
+                vec![AlarmMember { member_id: self.0.own.member_id, alarm: AlarmType::Nospace.into() }]
+            }
+            (Ok(AlarmAction::Deactivate), Some(full)) => {
+                let message = format!("NOSPACE ends by itself once there is space. {} {}", full.cause, full.remedy);
+                return Err(Status::failed_precondition(message));
+            }
             // In etcd an alarm stops writes, and the caller would rely on that.
-            _ => Err(Status::unimplemented("AlarmRequest.action must be GET or DEACTIVATE: alarms are not supported")),
-        }
+            (Ok(AlarmAction::Activate) | Err(_), _) => {
+                return Err(Status::unimplemented(
+                    "AlarmRequest.action must be GET or DEACTIVATE: only a full quota raises an alarm",
+                ));
+            }
+        };
+        self.local(AlarmResponse { alarms, ..AlarmResponse::default() })
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let view = self.0.replica.view().borrow().clone();
-        let bytes = self.0.replica.engine.approximate_size(Cf::Default, None, None);
-        let bytes = bytes.map_err(|cause| self.0.broken(&cause))? as i64;
+        let usage = self.0.etcd_usage().map_err(|error| self.0.refuse_etcd(error))?;
+        // Tools divide by the size.
+        let bytes = usage.used.max(1) as i64;
+        let alarm = usage.is_full().then(|| format!("memberID:{} alarm:NOSPACE", self.0.own.member_id));
         self.local(StatusResponse {
             version: PROTOCOL_VERSION.to_owned(),
             db_size: bytes,
             db_size_in_use: bytes,
+            errors: Vec::from_iter(alarm),
             leader: view.leader_id,
             raft_term: view.term,
             raft_index: view.applied,

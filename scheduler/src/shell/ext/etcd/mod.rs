@@ -20,6 +20,7 @@ mod route;
 mod subscriptions;
 mod tidb_version;
 mod to_leader;
+mod usage;
 mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,9 +38,10 @@ pub(crate) use self::lease::end_leases;
 pub(crate) use self::links::Links;
 use self::subscriptions::Subscriptions;
 pub(crate) use self::to_leader::{ToLeader, remote_address};
-use crate::ext::etcd::{self, Deadlines, MAX_REQUEST_BYTES, Refusal, SerializableReader};
+use crate::ext::etcd::{self, Deadlines, MAX_REQUEST_BYTES, Refusal, SerializableReader, Usage};
 use crate::group::Replicated;
 use crate::shell::access::{Loaded, QUEUE_TIMEOUT};
+use crate::shell::config::EtcdQuota;
 use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::quota::{Client, Quota};
@@ -63,22 +65,26 @@ pub(crate) struct EtcdState<E> {
     local: Mutex<SerializableReader>,
     /// Those of the loaded state, and its session.
     deadlines: Loaded<Deadlines>,
+    usage: Loaded<Usage>,
+    pub(crate) quota: EtcdQuota,
     subscriptions: Arc<Subscriptions>,
     contenders: concurrency::Contenders,
     watch_quota: Quota,
     answers: AnswerMemory,
 }
 
-impl<E> Default for EtcdState<E> {
-    fn default() -> Self {
+impl<E> EtcdState<E> {
+    pub(crate) fn new(quota: EtcdQuota) -> Self {
         Self {
             loaded: Loaded::default(),
             local: Mutex::default(),
             deadlines: Loaded::default(),
+            usage: Loaded::default(),
+            quota,
             subscriptions: Arc::default(),
             contenders: concurrency::Contenders::default(),
             watch_quota: Quota::new(WATCH_BYTES),
-            answers: AnswerMemory::default(),
+            answers: AnswerMemory::new(quota.bytes()),
         }
     }
 }
@@ -125,11 +131,12 @@ impl<E: Engine> Node<E> {
         let mut new_session = None;
         let mut etcd = self.in_session(&self.etcd.loaded, timeout, |engine| {
             new_session = Some(engine.session());
-            Etcd::open(engine, self.replica.now_ms())
+            Ok(Etcd::open(engine, self.replica.now_ms())?.with_quota(self.etcd.quota.bytes()))
         })?;
         self.etcd.subscriptions.publish(&*etcd);
         if let Some(session) = new_session {
             *self.etcd.deadlines.lock() = Some((session, etcd.deadlines()));
+            self.publish_etcd_usage(new_session, etcd.usage());
         }
         // The previous caller's limit was that of its connection.
         etcd.limit_answers(usize::MAX);
@@ -150,6 +157,7 @@ impl<E: Engine> Node<E> {
         let mut etcd = self.lock_etcd(QUEUE_TIMEOUT).map_err(|error| self.refuse_etcd(error))?;
         let outcome = call(&mut etcd, self.replica.now_ms());
         self.etcd.subscriptions.publish(&*etcd);
+        self.publish_etcd_usage(None, etcd.usage());
         outcome.map_err(|error| self.refuse_etcd(error))
     }
 
