@@ -87,6 +87,15 @@ engines_folder() {
   echo "${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/engines-${digest:0:16}"
 }
 
+# The path of Kubernetes' API server: that of the deployment tests, or else a copy that needs no root to install.
+kube_apiserver() {
+  if [[ -e $(engines_folder)/complete && -x $(engines_folder)/conda/bin/kube-apiserver ]]; then
+    echo "$(engines_folder)/conda/bin/kube-apiserver"
+  else
+    echo "${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/kubernetes-1.34/bin/kube-apiserver"
+  fi
+}
+
 # Ends the script if the target folder holds what another copy of the tree has built. cargo tells the crates of two copies apart by their
 # place in the tree alone, so in a shared folder it takes one copy's builds for the other's, without a word.
 claim_target_folder() {

@@ -23,6 +23,7 @@
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
 #   dist-test   lintian, systemd-analyze, zsh and Python 3, which check the packages
 #   deployments for root: debootstrap, and with it and conda the engines that deploy/test/install.sh lists
+#   kube-apiserver  Kubernetes' API server from conda-forge, and openssl for its key
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
 #   python      Python 3, for solutions in Python and the tests that run them
@@ -165,6 +166,11 @@ missing_packages() {
         if ! has mount; then echo mount; fi
         if ! has python3; then echo python3; fi
         ;;
+      kube-apiserver)
+        [[ -n $(conda_client) || -x $(kube_apiserver) ]] ||
+          die "kube-apiserver comes from conda-forge; install micromamba: https://mamba.readthedocs.io"
+        if ! has openssl; then echo openssl; fi
+        ;;
       chaos)
         if ((EUID == 0)) && ! has mkfs.ext4; then echo e2fsprogs; fi
         if ((EUID == 0)) && ! has mount; then echo mount; fi
@@ -182,7 +188,7 @@ missing_packages() {
         ;;
       book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test deployments chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test deployments kube-apiserver chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }
@@ -260,6 +266,16 @@ install_mdbook() {
   fi
 }
 
+install_kube_apiserver() {
+  local directory
+  directory=$(kube_apiserver)
+  directory=${directory%/bin/*}
+  say "installing kube-apiserver with $(conda_client) into $directory"
+  # An interrupted installation may have left it.
+  rm -rf "$directory"
+  create_conda_environment "$directory" "kubernetes-server=${directory##*-}"
+}
+
 has_s3_server() {
   has rclone && [[ $(rclone serve --help) == *" s3 "* ]]
 }
@@ -304,6 +320,7 @@ if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
 if [[ " $* " == *" go "* ]] && ! has_go; then install_go; fi
 if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
+if [[ " $* " == *" kube-apiserver "* && ! -x $(kube_apiserver) ]]; then install_kube_apiserver; fi
 if [[ " $* " == *" deployments "* ]]; then
   # shellcheck source=/dev/null # a handout lacks it
   source deploy/test/install.sh
