@@ -60,11 +60,13 @@ lint_javascript() {
 }
 
 lint_go() {
-  local unformatted directory
+  local unformatted directory tags
   unformatted=$(gofmt -l "$@")
   [[ -z $unformatted ]] || die "run gofmt -w on: $unformatted"
   printf '%s\n' "$@" | directories | while read -r directory; do
-    ignoring_exempt "$directory/" go -C "$directory" vet .
+    tags=
+    if [[ -f $directory/build-tags.txt ]]; then tags=$(paste -sd , "$directory/build-tags.txt"); fi
+    ignoring_exempt "$directory/" go -C "$directory" vet -tags "$tags" .
     # The second build of scripts/test-clients.sh.
     if [[ -f $directory/older.mod ]]; then
       ignoring_exempt "$directory/" go -C "$directory" vet -modfile=older.mod -tags older .
