@@ -410,7 +410,7 @@ bench-client: $(benchmarked) ## compare the project's client with the tikv-clien
 	$(bench) client
 
 .PHONY: bench-changes
-bench-changes: $(benchmarked) ## measure a change feed's cost to writers, its throughput, its start and a stalled consumer (PARTS=cost,throughput,start,stalled SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000 REGIONS=1500,5000)
+bench-changes: $(benchmarked) ## measure a change feed's cost to writers, its throughput, its start, a stalled consumer and many feeds (PARTS=cost,throughput,start,stalled,many SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000 REGIONS=1500,5000 FEEDS=1000)
 	$(bench) changes
 
 .PHONY: bench-backup

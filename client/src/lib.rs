@@ -141,7 +141,6 @@ mod down_stores;
 mod error;
 mod etcd;
 mod features;
-mod feed_hold;
 mod goals;
 mod health;
 mod keyspace;
@@ -166,8 +165,11 @@ mod stores;
 mod timestamps;
 
 pub use bytes::Bytes;
-pub use change_feed::ChangeFeed;
+#[doc(hidden)]
+pub use change_feed::FEED_SERVICE_PREFIX;
+pub use change_feed::{ChangeFeed, FeedMonitor};
 pub use client_core::bulk;
+pub use client_core::feed::shared::{FeedStatus, SlowRegion, UncoveredRange};
 pub use client_core::feed::{Change, Changes};
 pub use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
 pub use client_core::txn::Mode;

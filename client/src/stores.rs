@@ -29,6 +29,7 @@ use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 
 use crate::BoxFuture;
+use crate::change_feed::Hubs;
 use crate::counters::SharedCounters;
 use crate::down_stores::DownStores;
 use crate::error::Result;
@@ -45,6 +46,7 @@ const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 pub struct Stores {
     scheduler: SchedulerClient,
     links: Links,
+    pub(crate) feeds: Hubs,
     session_clock: SessionClock,
     /// All stores, as the scheduler has last named them.
     directory: Arc<RwLock<BTreeMap<u64, Store>>>,
@@ -70,6 +72,7 @@ impl Stores {
         Self {
             scheduler,
             links: Links::new(security),
+            feeds: Hubs::default(),
             session_clock: SessionClock::default(),
             directory,
             reloading,

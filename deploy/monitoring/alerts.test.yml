@@ -349,7 +349,28 @@ tests:
           - exp_labels: { severity: warning, cluster: bad, job: tinykv-store, instance: s1 }
             exp_annotations:
               summary: "The change feeds at s1 lag by more than two seconds."
-              manual: docs/use/change-feeds.md#commit-and-resolved-timestamps
+              manual: docs/use/change-feeds.md#a-stalled-feed
+
+  # No store serves the bad cluster's feed, and the scheduler leader changes. The good one has a killed unnamed feed.
+  - interval: 1m
+    input_series:
+      - series: 'tinykv_scheduler_feed_lag_seconds{cluster="bad",instance="p1",kind="unnamed"}'
+        values: 10+60x9 stale
+      - series: 'tinykv_scheduler_feed_lag_seconds{cluster="bad",instance="p2",kind="unnamed"}'
+        values: _x10 610+60x20
+      - series: 'tinykv_scheduler_feed_lag_seconds{cluster="good",instance="p1",kind="named"}'
+        values: 71x30
+      - series: 'tinykv_scheduler_feed_lag_seconds{cluster="good",instance="p1",kind="unnamed"}'
+        values: 10x7 10+60x10 0x10
+    alert_rule_test:
+      - { alertname: TinyKVChangeFeedLagging, eval_time: 16m, exp_alerts: [] }
+      - alertname: TinyKVChangeFeedLagging
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, kind: unnamed }
+            exp_annotations:
+              summary: "The slowest unnamed change feed lags by more than two minutes."
+              manual: docs/use/change-feeds.md#a-stalled-feed
 
   - interval: 1m
     input_series:

@@ -181,13 +181,19 @@ groups:
           summary: "More than 20% of the requests at {{ $labels.instance }} fail."
           manual: docs/operate/monitoring.md#slow-or-rejected-requests
 
+      # Stores measure only the feeds that advance; the scheduler also sees the others. A named feed's safe point trails
+      # by 70 s, and that of a killed unnamed feed expires before the alert fires.
       - alert: TinyKVChangeFeedLagging
-        expr: histogram_quantile(0.5, rate(tinykv_feed_delay_seconds_bucket[5m])) > 2
+        expr: |
+          histogram_quantile(0.5, rate(tinykv_feed_delay_seconds_bucket[5m])) > 2
+          or max by (cluster, kind) (tinykv_scheduler_feed_lag_seconds) > 120
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "The change feeds at {{ $labels.instance }} lag by more than two seconds."
-          manual: docs/use/change-feeds.md#commit-and-resolved-timestamps
+          summary: >-
+            {{ if $labels.kind }}The slowest {{ $labels.kind }} change feed lags by more than two minutes.
+            {{- else }}The change feeds at {{ $labels.instance }} lag by more than two seconds.{{ end }}
+          manual: docs/use/change-feeds.md#a-stalled-feed
 
   - name: tinykv-upkeep
     rules:

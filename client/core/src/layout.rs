@@ -128,7 +128,7 @@ impl Layout {
     }
 
     /// The least user key at or after a boundary; `None` after the end of the keyspace.
-    fn first_key(self, boundary: &Bytes) -> Option<Bytes> {
+    pub(crate) fn first_key(self, boundary: &Bytes) -> Option<Bytes> {
         let wire: Bytes = if self.is_encoded() { first_key_from(boundary).into() } else { boundary.clone() };
         match self.prefix() {
             None => Some(wire),

@@ -1,11 +1,13 @@
 //! `watch`: what changes under a prefix, as it is committed.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::ops::Bound;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Change, ChangeFeed, Changes, Client, Pair};
+use client::{CallError, Change, ChangeFeed, Changes, Client, FeedMonitor, Pair};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use kv_types::text::escape;
 use kv_types::timestamp::physical;
@@ -22,12 +24,19 @@ use crate::wildcard;
 const CHECKPOINT_MS: u64 = 10_000;
 /// A large batch is printed in pieces of this size.
 const OUTPUT_BYTES: usize = 1 << 20;
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
 
 #[derive(Args, Debug)]
 pub struct Watch {
     /// Watch only the keys with this prefix; all keys if omitted.
     #[arg(default_value = "", value_parser = bytes_of)]
     prefix: Bytes,
+    /// The same as the argument PREFIX.
+    #[arg(long = "prefix", value_name = "PREFIX", value_parser = bytes_of, conflicts_with = "prefix")]
+    prefix_flag: Option<Bytes>,
     /// Print the changes committed after this time: `now`, an age such as 30s, 5m or 2h, a UTC time such as
     /// 2026-01-31T12:00:00Z or 2026-01-31T12:00:00.250Z, or a cluster timestamp.
     #[arg(long, default_value = "now", value_name = "TIME")]
@@ -79,15 +88,17 @@ impl Watch {
         if let (Some(name), Moment::Timestamp(_)) = (&self.name, self.from) {
             check_feed(client, name).await?;
         }
-        wildcard::warn([&self.prefix], "watch PREFIX");
+        let prefix = self.prefix_flag.as_ref().unwrap_or(&self.prefix);
+        wildcard::warn([prefix], "watch PREFIX");
         let keyspace_id = client.keyspace_id();
         let now = client.transactions().snapshot().await?.ts();
-        let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), end_of_prefix(&self.prefix)));
+        let (since, range) = (self.from.timestamp(now), range(prefix.clone(), end_of_prefix(prefix)));
         // Before the scan, so that the feed's safe point protects the scan too.
         let mut feed = match &self.name {
             Some(name) => client.named_changes(name, range.clone(), since, self.old),
             None => client.changes(range.clone(), since, self.old),
         };
+        let monitor = feed.monitor();
         let show = async {
             if self.all {
                 let (snapshot, (start, end)) = (client.transactions().snapshot_at(now), range);
@@ -97,6 +108,7 @@ impl Watch {
         };
         let shown = tokio::select! {
             shown = show => shown,
+            () = report_stalls(monitor) => Ok(()),
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         feed.close().await;
@@ -163,6 +175,27 @@ impl Watch {
     }
 }
 
+/// Reports on standard error when the feed stalls and resumes, until it is dropped.
+async fn report_stalls(monitor: FeedMonitor) {
+    let mut warned_at: Option<Instant> = None;
+    while let Some(status) = monitor.status() {
+        // A closed standard error must not end the feed.
+        match status.stalled_for {
+            Some(time) if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) => {
+                warned_at = Some(Instant::now());
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "warning: the feed has been stalled for {} s: {status}; still waiting, see `tinykv-ctl health`",
+                    time.as_secs()
+                );
+            }
+            None if warned_at.take().is_some() => _ = writeln!(std::io::stderr(), "the feed has resumed"),
+            Some(_) | None => {}
+        }
+        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+    }
+}
+
 /// The pairs of `scan` from `start` on. After a temporary error, a new scan continues after the last key.
 fn resuming<S: Stream<Item = Result<Pair, CallError>>>(
     start: Bound<Bytes>,
@@ -194,7 +227,20 @@ fn show(text: &[u8]) -> Result<()> {
 }
 
 fn line(text: &mut Vec<u8>, line: &Line) {
-    serde_json::to_writer(&mut *text, line).expect("invariant: numbers and strings can be serialised as JSON");
+    write_line(text, line, *IS_TERMINAL);
+}
+
+fn write_line(text: &mut Vec<u8>, line: &Line, with_time: bool) {
+    #[derive(Serialize)]
+    struct Timed<'a> {
+        #[serde(flatten)]
+        line: &'a Line,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        time: Option<String>,
+    }
+    let (Line::Change { commit_ts: ts, .. } | Line::Resolved { resolved_ts: ts, .. }) = line;
+    let line = Timed { line, time: with_time.then(|| written(physical(*ts))) };
+    serde_json::to_writer(&mut *text, &line).expect("invariant: numbers and strings can be serialised as JSON");
     text.push(b'\n');
 }
 
@@ -222,10 +268,17 @@ mod tests {
     }
 
     #[test]
+    fn a_terminal_gets_the_time_of_day() {
+        let mut text = Vec::new();
+        write_line(&mut text, &Line::Resolved { resolved_ts: timestamp(1000, 0), keyspace_id: None }, true);
+        assert_eq!(text, b"{\"resolved_ts\":262144000,\"time\":\"1970-01-01T00:00:01.000Z\"}\n");
+    }
+
+    #[test]
     fn a_checkpoint_names_its_keyspace() {
         let mut text = Vec::new();
         for keyspace_id in [None, Some(0)] {
-            line(&mut text, &Line::Resolved { resolved_ts: 5, keyspace_id });
+            write_line(&mut text, &Line::Resolved { resolved_ts: 5, keyspace_id }, false);
         }
         assert_eq!(text, b"{\"resolved_ts\":5}\n{\"resolved_ts\":5,\"keyspace_id\":0}\n");
     }

@@ -42,7 +42,7 @@ fn habits_from_other_tools_name_the_equivalent() {
     for (line, equivalent) in [
         ("get --prefix a", "tinykv scan --prefix PREFIX`"),
         ("--keyspace=keys get a --prefix --keys-only", "--keys-only`"),
-        ("watch --prefix a", "tinykv watch PREFIX`"),
+        ("watch a --prefix", "tinykv watch PREFIX`"),
         ("del a --prefix", "tinykv delete --prefix PREFIX`"),
         ("--endpoints=a:1 get k", "--scheduler HOST:PORT"),
         ("backup d --endpoints a:1", "--scheduler HOST:PORT"),

@@ -1,10 +1,12 @@
-//! A change feed's cost to writers, its throughput, its start and a stalled consumer: `make bench-changes`.
+//! A change feed's cost to writers, its throughput, its start, a stalled consumer and many feeds: `make bench-changes`.
 //!
 //! Writers take many short turns with and without a subscriber, because the machine's speed varies by more than a
 //! subscriber costs. The subscriber is in this process, so it also takes CPU time from them.
 //!
 //! Environment: `PARTS`, `SECONDS` of a turn (0.5), `REPEATS` (50), `CLIENTS` (64), `CHANGES` (300000), `REGIONS`
-//! of a start (1500,5000).
+//! of a start (1500,5000), `FEEDS` (1000).
+
+mod many;
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -30,7 +32,7 @@ const STALL: Duration = Duration::from_secs(60);
 
 pub async fn run() {
     let mut report = Report::default();
-    for part in settings::parts(&["cost", "throughput", "start", "stalled"]) {
+    for part in settings::parts(&["cost", "throughput", "start", "stalled", "many"]) {
         if part == "start" {
             for regions in settings::list("REGIONS", &[1500, 5000]) {
                 start(&mut report, regions).await;
@@ -42,6 +44,7 @@ pub async fn run() {
         match part {
             "cost" => cost(&cluster, &client).await,
             "throughput" => throughput(&mut report, &client).await,
+            "many" => many::run(&mut report, &cluster, &client).await,
             _ => stalled(&mut report, &cluster, &client).await,
         }
     }

@@ -48,6 +48,10 @@ impl Buffer {
         }
     }
 
+    pub(super) fn clear(&mut self) {
+        *self = Self { limit: self.limit, ..Self::default() };
+    }
+
     /// Removes the changes up to `ts`, in order.
     pub(super) fn take_until(&mut self, ts: u64) -> Vec<Change> {
         let mut changes = Vec::new();

@@ -17,13 +17,14 @@
 //! - A change is delivered only once every part is resolved to its timestamp, so no earlier change can follow.
 //! - Handling a message visits only the parts that it names.
 //!
-//! [`Feed`] does no I/O. Its driver, the crate `client` or a test, owns it and carries its messages.
+//! [`Feed`] does no I/O. Its driver, usually [`shared::SharedFeeds`], owns it and carries its messages.
 
 mod buffer;
 #[cfg(not(without_compat))]
 mod compat;
 mod matcher;
 mod recovery;
+pub mod shared;
 #[cfg(test)]
 mod tests;
 
@@ -190,13 +191,25 @@ impl Feed {
     /// This doubles the limit, up to 2 GiB. Each pass transfers the whole remaining backlog, so with a fixed limit the
     /// cost would be quadratic, and writers could outrun the feed.
     pub fn rewind(&mut self) -> bool {
-        let Some(resolved) = self.buffer.horizon.take_if(|horizon| *horizon == self.resolved) else { return false };
-        self.buffer.limit = self.buffer.limit.saturating_mul(2).min(2 << 30).max(self.buffer.limit);
-        (self.requests, self.by_resolved) = Default::default();
-        for (start, Part { end, .. }) in std::mem::take(&mut self.parts) {
-            self.add_part(start, Part { end, resolved, subscription: None });
+        if !self.must_rewind() {
+            return false;
         }
+        self.buffer.limit = self.buffer.limit.saturating_mul(2).min(2 << 30).max(self.buffer.limit);
+        self.restart();
         true
+    }
+
+    fn must_rewind(&self) -> bool {
+        self.buffer.horizon == Some(self.resolved)
+    }
+
+    /// Ends all subscriptions, and returns to the end of the last batch.
+    fn restart(&mut self) {
+        self.buffer.clear();
+        (self.requests, self.by_resolved) = Default::default();
+        for (start, part) in std::mem::take(&mut self.parts) {
+            self.add_part(start, Part { end: part.end, resolved: self.resolved, subscription: None });
+        }
     }
 
     /// Subscribes the part that begins at `start` to `region`, which contains that key. Returns a store id and the

@@ -28,21 +28,21 @@ fn waiting(feed: &Feed) -> Vec<&Bytes> {
     feed.waiting().collect()
 }
 
-fn event(request_id: u64, event: What) -> ChangeDataEvent {
+pub(super) fn event(request_id: u64, event: What) -> ChangeDataEvent {
     ChangeDataEvent { events: vec![Event { request_id, event: Some(event), ..Default::default() }], resolved_ts: None }
 }
 
-fn committed(request_id: u64, key: &'static str, commit_ts: u64) -> ChangeDataEvent {
+pub(super) fn committed(request_id: u64, key: &'static str, commit_ts: u64) -> ChangeDataEvent {
     let (kind, op_type, start_ts) = (LogType::Committed as i32, OpType::Put as i32, commit_ts - 1);
     let row = Row { start_ts, commit_ts, r#type: kind, op_type, key: key.into(), ..Default::default() };
     event(request_id, What::Entries(Entries { entries: vec![row] }))
 }
 
-fn resolved(request_id: u64, ts: u64) -> ChangeDataEvent {
+pub(super) fn resolved(request_id: u64, ts: u64) -> ChangeDataEvent {
     ChangeDataEvent { resolved_ts: Some(ResolvedTs { regions: vec![], ts, request_id }), events: vec![] }
 }
 
-fn keys(changes: Option<Changes>) -> (Vec<Bytes>, u64) {
+pub(super) fn keys(changes: Option<Changes>) -> (Vec<Bytes>, u64) {
     changes.map(|its| (its.changes.into_iter().map(|it| it.key).collect(), its.resolved_ts)).unwrap_or_default()
 }
 

@@ -154,6 +154,17 @@ impl<C: SafePoints> Maintenance<C> {
         }
     }
 
+    /// Like [`hold`](Self::hold), but if GC has passed `ts`, holds all the history that remains.
+    ///
+    /// # Errors
+    /// Those of [`hold`](Self::hold).
+    pub async fn hold_remaining(&self, service: &str, ts: u64, ttl: Duration) -> Result<()> {
+        match self.update_service(service, ts, ttl.max(Duration::from_secs(1))).await? {
+            minimum if minimum > ts => self.hold(service, minimum, ttl).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Removes a service safe point, if it exists.
     ///
     /// # Errors

@@ -87,6 +87,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         add_problems(&problems, &moment);
         add_regions(cluster, &states, &problems, &moment);
         add_safe_points(cluster, now_ms, &moment);
+        add_feed_lag(cluster, now_ms, &moment);
     });
     let leads = looked.is_ok();
     if !leads && let Some(problems) = node.outage_causes() {
@@ -251,5 +252,23 @@ fn add_safe_points<E: Engine>(cluster: &Cluster<E>, now_ms: u64, moment: &Moment
         "The cluster's GC safe point and the oldest of any keyspace, in seconds since the Unix epoch",
         "scope",
         own.into_iter().chain(oldest),
+    );
+}
+
+/// A feed's service safe point follows its consumer, so it also shows a feed that no store is serving.
+fn add_feed_lag<E: Engine>(cluster: &Cluster<E>, now_ms: u64, moment: &Moment) {
+    let states = cluster.all_gc_states(GcCaller::Application, true, now_ms).unwrap_or_default();
+    let (mut named, mut unnamed) = (0, 0);
+    for barrier in states.iter().flat_map(|state| &state.gc_barriers) {
+        let Some(name) = barrier.barrier_id.strip_prefix(client::FEED_SERVICE_PREFIX) else { continue };
+        let is_generated = name.len() == 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let lag = if is_generated { &mut unnamed } else { &mut named };
+        *lag = (now_ms.saturating_sub(physical(barrier.barrier_ts)) / 1000).max(*lag);
+    }
+    moment.add(
+        "tinykv_scheduler_feed_lag_seconds",
+        "Age of the oldest service safe point of the named and the unnamed change feeds; 0 if there is none",
+        "kind",
+        [("named", named), ("unnamed", unnamed)],
     );
 }

@@ -2,14 +2,15 @@
 //!
 //! T-FEED: up to a resolved timestamp he is told exactly what was committed, once, and in the order of the commits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client_core::feed::shared::{FeedId, SharedFeeds, StreamId, Wakeup};
 use client_core::feed::{Change, Changes, Feed};
-use client_core::{Cluster, Error, Sender, Unreachable};
+use client_core::{Cluster, Sender, Unreachable};
 use proto::cdcpb::ChangeDataEvent;
 
 use super::changes::Fetch;
@@ -17,7 +18,7 @@ use super::compose;
 use super::desk::{Desk, Letter};
 use super::own_client::{World, is_archived};
 use crate::rng::SeededRng;
-use crate::show::{Show, outcome};
+use crate::show::Show;
 use crate::snapshot_isolation::{Fate, History, Violation, broken};
 
 /// How long he looks for a region before he does something else.
@@ -120,7 +121,8 @@ impl Subscriber {
         let (mut until, mut last_stream) = (None, 0);
         loop {
             let since = self.desk.fed().resolved;
-            let mut connection = Connection::new(Feed::new(0, (Bytes::new(), Bytes::new()), since, false));
+            let mut connection = Connection::new(&sender, usize::MAX);
+            let id = connection.feeds.add(Feed::new(0, (Bytes::new(), Bytes::new()), since, false));
             // In the end he lives: who begins anew all the time never gets to the end of what was there before.
             while until.is_some() || !self.rng.chance(self.death_permille) {
                 if until.is_none() && self.desk.is_closed() {
@@ -129,68 +131,78 @@ impl Subscriber {
                 if until.is_some_and(|until| self.desk.fed().resolved >= until) {
                     return;
                 }
-                let polled = connection.poll(&sender, &mut last_stream).await;
-                self.desk.require("A-FINAL", polled.is_ok(), || format!("the feed has ended: {}", outcome(&polled)));
-                while let Some(news) = connection.feed.next_changes() {
-                    self.desk.fed().take(news);
+                connection.poll(&[id], &mut last_stream).await;
+                while let Some(batch) = connection.feeds.next_changes(id).transpose() {
+                    match batch {
+                        Ok(batch) => self.desk.fed().take(batch),
+                        Err(error) => {
+                            self.desk.require("A-FINAL", false, || format!("the feed has ended: {error}"));
+                            return;
+                        }
+                    }
                 }
-                connection.resolve_old_locks(&sender).await;
+                connection.resolve_old_locks(&[id]).await;
                 self.world.sleep(Duration::from_micros(self.rng.within(1_000..=LONGEST_PAUSE))).await;
             }
         }
     }
 }
 
-/// A feed with its streams to the stores.
+/// The feeds of one client, with their streams to the stores.
 pub(crate) struct Connection {
-    pub(crate) feed: Feed,
-    streams: BTreeMap<u64, Fetch>,
+    pub(crate) feeds: SharedFeeds<World>,
+    sender: Sender<World>,
+    streams: BTreeMap<StreamId, Fetch>,
 }
 
 impl Connection {
-    pub(crate) fn new(feed: Feed) -> Self {
-        Self { feed, streams: BTreeMap::new() }
+    pub(crate) fn new(sender: &Sender<World>, read_ahead: usize) -> Self {
+        Self { feeds: SharedFeeds::new(sender.clone(), read_ahead), sender: sender.clone(), streams: BTreeMap::new() }
     }
 
-    /// Subscribes to the parts that wait, and fetches from every store once. An error ends the feed.
-    /// New streams get the ids after `last_stream`.
-    pub(crate) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
-        if self.feed.rewind() {
-            self.streams.clear();
+    /// Subscribes the waiting parts of these feeds, and fetches from every stream once. New streams get the ids after
+    /// `last_stream`.
+    pub(crate) async fn poll(&mut self, ids: &[FeedId], last_stream: &mut u64) {
+        for id in ids {
+            let mut lookups = Vec::from_iter(self.feeds.lookups(*id).cloned());
+            // The pause between two polls stands in for their due times.
+            lookups.sort_by_key(|lookup| lookup.start.clone());
+            for lookup in lookups {
+                let region = self.sender.locate_part(&lookup.start).await;
+                self.feeds.located(*id, &lookup, region);
+            }
         }
-        for start in self.feed.waiting().cloned().collect::<Vec<_>>() {
-            let Some(region) = sender.locate_part(&start).await? else { continue };
-            let Ok((store, request)) = sender.subscribe_part(&mut self.feed, &start, region) else { continue };
-            let stream = self.streams.entry(store).or_insert_with(|| {
-                *last_stream += 1;
-                Fetch { stream: *last_stream, is_new: true, requests: Vec::new(), from: 0 }
-            });
-            stream.requests.push(request);
+        for wakeup in self.feeds.take_wakeups() {
+            match wakeup {
+                Wakeup::Send(id) => {
+                    let stream = self.streams.entry(id).or_insert_with(|| {
+                        *last_stream += 1;
+                        Fetch { stream: *last_stream, is_new: true, requests: Vec::new(), from: 0 }
+                    });
+                    stream.requests.extend(std::iter::from_fn(|| self.feeds.next_request(id)));
+                }
+                Wakeup::Close(id) => drop(self.streams.remove(&id)),
+                _ => {}
+            }
         }
-        for store in self.streams.keys().copied().collect::<BTreeSet<u64>>() {
-            self.fetch(store, sender).await?;
+        for (id, fetch) in &mut self.streams {
+            let response = self.sender.cluster().post(id.store(), Letter::for_changes(fetch.clone())).await;
+            match response.and_then(|reply| *reply.downcast::<Option<Vec<ChangeDataEvent>>>().ok()?) {
+                Some(messages) => {
+                    (fetch.is_new, fetch.from) = (false, fetch.from + messages.len());
+                    messages.into_iter().for_each(|message| self.feeds.receive(message));
+                }
+                None => self.feeds.stream_failed(*id, &Unreachable::unsent("no response")),
+            }
         }
-        Ok(())
-    }
-
-    /// Takes a store's messages. Without a response its stream is gone.
-    async fn fetch(&mut self, store: u64, sender: &Sender<World>) -> Result<(), Error> {
-        let (Some(fetch), world) = (self.streams.get_mut(&store), sender.cluster()) else { return Ok(()) };
-        let answer = world.post(store, Letter::for_changes(fetch.clone())).await;
-        let messages =
-            answer.and_then(|reply| reply.downcast::<Option<Vec<ChangeDataEvent>>>().ok()).and_then(|it| *it);
-        let Some(messages) = messages else {
-            self.streams.remove(&store);
-            return sender.stream_failed(&mut self.feed, store, &Unreachable::unsent("no response")).map(drop);
-        };
-        (fetch.is_new, fetch.from) = (false, fetch.from + messages.len());
-        let mut ended = messages.into_iter().flat_map(|message| self.feed.take(message));
-        ended.try_for_each(|lost| sender.subscription_ended(lost).map(drop))
     }
 
     /// Resolves the locks of old transactions, whose clients may be gone.
-    pub(crate) async fn resolve_old_locks(&self, sender: &Sender<World>) {
-        let Ok(now) = sender.cluster().timestamp().await else { return };
-        sender.resolve_abandoned(self.feed.locks_before(now.saturating_sub(compose(LONG_OPEN, 0))), now).await;
+    pub(crate) async fn resolve_old_locks(&self, ids: &[FeedId]) {
+        let Ok(now) = self.sender.cluster().timestamp().await else { return };
+        for id in ids {
+            let locks = self.feeds.locks_before(*id, now.saturating_sub(compose(LONG_OPEN, 0)));
+            self.sender.resolve_abandoned(locks, now).await;
+        }
     }
 }

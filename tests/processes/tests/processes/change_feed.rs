@@ -1,5 +1,8 @@
 //! The change feed: what a subscriber puts together is what a reader finds, whatever happens to regions and stores meanwhile.
 
+mod sharing;
+mod stalls;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
@@ -18,6 +21,7 @@ use test_cluster::limits::strict_bound;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, process};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 const KEYS: usize = 60;
@@ -218,8 +222,21 @@ async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {
     let options = Options::default().store_config(config);
     let cluster = Cluster::start_with(options).await;
     let client = cluster.client().await;
-    let mut replica = Replica::new(&client).await;
-    replica.catch_up().await;
+    // A running client always reads its streams, so the subscriber has a runtime of its own, which blocks.
+    let ((subscribed, is_subscribed), (wake, woken)) = (oneshot::channel(), std::sync::mpsc::sync_channel(1));
+    let schedulers = cluster.scheduler_addrs();
+    let subscriber = tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(async {
+            let mut replica = Replica::new(&test_cluster::clients::own(schedulers).await).await;
+            replica.catch_up().await;
+            subscribed.send(()).expect("the test waits");
+            woken.recv().expect("the test continues");
+            replica.catch_up().await;
+            replica.data
+        })
+    });
+    is_subscribed.await.expect("the feed starts");
     let leader = cluster.leader_store(b"").await;
     let status = cluster.status_addr(leader).to_owned();
     let mut round = 0;
@@ -241,8 +258,8 @@ async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {
         }
     })
     .await;
-    replica.catch_up().await;
-    assert!(replica.data.len() >= 10);
+    wake.send(()).expect("the subscriber waits");
+    assert!(subscriber.await.expect("the subscriber catches up").len() >= 10);
 }
 
 fn single_store() -> Options {
@@ -422,4 +439,5 @@ async fn the_program_shows_what_has_changed() {
     let lines: Vec<serde_json::Value> = json.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     assert!(lines[0]["key"] == "user/1" && lines[0]["value"] == "Ada" && lines[0]["commit_ts"].is_u64(), "{json}");
     assert!(lines[2]["value"].is_null() && lines[3]["resolved_ts"].is_u64(), "{json}");
+    assert!(!json.contains("time"), "only a terminal gets the time of day: {json}");
 }

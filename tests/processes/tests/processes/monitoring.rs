@@ -61,7 +61,7 @@ impl Prometheus {
         );
         let shorten = |line: &str| match line.split_once("for: ") {
             Some((indent, _)) if indent.trim().is_empty() => format!("{indent}for: 2s\n"),
-            _ => line.replace("[5m]", "[10s]").replace("offset 6h", "offset 20s") + "\n",
+            _ => line.replace("[5m]", "[10s]").replace("offset 6h", "offset 20s").replace(") > 120", ") > 20") + "\n",
         };
         let rules: String = read("deploy/monitoring/alerts.yml").lines().map(shorten).collect();
         let (directory, address) = (cluster.folder(), ports::free_address());
@@ -184,7 +184,7 @@ async fn record_backup(cluster: &Cluster) {
     scheduler.etcd_put(record.into(), now.to_string().into()).await.expect("record a backup");
 }
 
-/// Reads a change feed for ever, so that its panels have data.
+/// Reads a change feed for ever.
 async fn follow_changes(cluster: &Cluster) {
     let client = cluster.client().await;
     let mut feed = client.changes(.., client.transactions().snapshot().await.expect("a timestamp").ts(), false);
@@ -263,7 +263,12 @@ async fn the_dashboard_has_data_and_alerts_follow_failures() {
 
     let second = (first + 1) % cluster.store_count();
     cluster.kill_store(second);
-    prometheus.wait_for_alerts(&[&degraded[..], &["RegionsLeaderless", "GCSafePointStuck"]].concat()).await;
+    let unavailable = [&degraded[..], &["RegionsLeaderless", "GCSafePointStuck", "ChangeFeedLagging"]].concat();
+    // No store ever serves this feed.
+    tokio::select! {
+        () = prometheus.wait_for_alerts(&unavailable) => {}
+        () = follow_changes(&cluster) => {}
+    }
     cluster.start_store(first);
     cluster.start_store(second);
     prometheus.wait_for_alerts(&[]).await;

@@ -1,10 +1,12 @@
-//! Change feeds that start at any timestamp, pause, and resume from their checkpoint in a new process.
+//! Change feeds that start at any timestamp, pause, and resume from their checkpoint in a new process. Other feeds
+//! of the same client come and go on the same streams, and read slowly.
 //!
 //! Invariant A-FINAL: only GC ends a feed. `history_check.rs` checks the changes.
 
 use std::ops::Bound;
 
 use bytes::Bytes;
+use client_core::feed::shared::FeedId;
 use client_core::feed::{Changes, Feed};
 use client_core::{Cluster, Result};
 
@@ -12,6 +14,9 @@ use super::super::history_check::FeedBatch;
 use super::super::run::span;
 use super::Client;
 use crate::ext::transactions::subscriber::Connection;
+
+/// The most feeds beside the main one.
+const OTHERS: usize = 3;
 
 pub(super) async fn follow(client: &mut Client) {
     client.process.pause(200_000).await;
@@ -32,35 +37,69 @@ pub(super) async fn watch(
     until: u64,
     polls: u64,
 ) -> Result<()> {
-    let (_call, scope) = (client.begin_call(keys), client.scope());
-    // An unbounded feed of API V1 also passes the regions of the keyspaces.
-    let is_unbounded = keys == client.run.keys;
-    let bound = |key: &Bytes| if is_unbounded { Bound::Unbounded } else { Bound::Included(key.clone()) };
-    let range = (bound(span(keys).start()), bound(span(keys).end()));
-    let feed = Feed::in_keyspace(scope, 0, &range, *checkpoint, false).expect("invariant: the range has keys");
-    let (mut connection, mut last_stream) = (Connection::new(feed), client.world().random() / 2);
-    if polls % 3 == 1 {
-        // Two changes fit, so the feed has to rewind.
-        connection.feed.set_buffer_limit(600);
-    }
+    let _call = client.begin_call(keys);
+    // A few changes suspend a feed that has an unread batch.
+    let read_ahead = [usize::MAX, 0, 300, 900][polls as usize % 4];
+    // Two changes fit in 600 bytes, so the feeds have to rewind.
+    let buffer_limit = if polls % 3 == 1 { 600 } else { usize::MAX };
+    let (connection, mut last_stream) =
+        (&mut Connection::new(&client.process.sender, read_ahead), client.world().random() / 2);
+    let mut main = Consumer::open(client, connection, keys.to_vec(), *checkpoint, buffer_limit);
+    let mut others: Vec<Consumer> = Vec::new();
     client.report(&format!("follows a feed from {checkpoint} to {until}"));
     for poll in 0.. {
         if poll >= polls && *checkpoint >= until {
             break;
         }
-        if let Err(error) = connection.poll(&client.process.sender, &mut last_stream).await {
-            client.require_collected(*checkpoint, &error.to_string());
-            return Err(error);
+        if poll < polls && client.process.rng.chance(300) {
+            if others.len() == OTHERS {
+                connection.feeds.remove(others.remove(0).id);
+            }
+            let (keys, since) = (client.draw_keys(), client.draw_timestamp().await);
+            others.push(Consumer::open(client, connection, keys, since, buffer_limit));
         }
-        while let Some(Changes { mut changes, resolved_ts }) = connection.feed.next_changes() {
-            changes.retain(|change| !is_unbounded || keys.contains(&change.key));
-            let since = std::mem::replace(checkpoint, resolved_ts);
-            let batch = FeedBatch { scope, keys: keys.to_vec(), since, resolved_ts, changes };
-            client.run.claims.borrow_mut().batches.push(batch);
-        }
-        connection.resolve_old_locks(&client.process.sender).await;
+        let ids = Vec::from_iter(others.iter().chain([&main]).map(|consumer| consumer.id));
+        connection.poll(&ids, &mut last_stream).await;
+        let read = main.read(client, connection);
+        *checkpoint = main.checkpoint;
+        read?;
+        others.retain_mut(|other| client.process.rng.chance(600) || other.read(client, connection).is_ok());
+        connection.resolve_old_locks(&ids).await;
         let longest_pause = if client.process.rng.chance(30) { 800_000 } else { 60_000 };
         client.process.pause(longest_pause).await;
     }
     Ok(())
+}
+
+struct Consumer {
+    id: FeedId,
+    keys: Vec<Bytes>,
+    is_unbounded: bool,
+    checkpoint: u64,
+}
+
+impl Consumer {
+    fn open(client: &Client, connection: &mut Connection, keys: Vec<Bytes>, since: u64, buffer_limit: usize) -> Self {
+        // An unbounded feed of API V1 also passes the regions of the keyspaces.
+        let is_unbounded = keys == client.run.keys;
+        let bound = |key: &Bytes| if is_unbounded { Bound::Unbounded } else { Bound::Included(key.clone()) };
+        let range = (bound(span(&keys).start()), bound(span(&keys).end()));
+        let mut feed =
+            Feed::in_keyspace(client.scope(), 0, &range, since, false).expect("invariant: the range has keys");
+        feed.set_buffer_limit(buffer_limit);
+        Self { id: connection.feeds.add(feed), keys, is_unbounded, checkpoint: since }
+    }
+
+    /// Records all available batches for the history check.
+    fn read(&mut self, client: &Client, connection: &mut Connection) -> Result<()> {
+        while let Some(batch) = connection.feeds.next_changes(self.id).transpose() {
+            let Changes { mut changes, resolved_ts } =
+                batch.inspect_err(|error| client.require_collected(self.checkpoint, &error.to_string()))?;
+            changes.retain(|change| !self.is_unbounded || self.keys.contains(&change.key));
+            let since = std::mem::replace(&mut self.checkpoint, resolved_ts);
+            let batch = FeedBatch { scope: client.scope(), keys: self.keys.clone(), since, resolved_ts, changes };
+            client.run.claims.borrow_mut().batches.push(batch);
+        }
+        Ok(())
+    }
 }
