@@ -23,7 +23,7 @@ struct Write {
 ///
 /// # Errors
 /// [`storage::Error::Engine`] for what the state never writes: ranges, and other column families.
-pub(super) fn encode(batch: WriteBatch) -> Result<Bytes> {
+pub(crate) fn encode(batch: WriteBatch) -> Result<Bytes> {
     let write = |op: Modify| match op {
         Modify::Put { cf: Cf::Default, key, value } => Ok(Write { key, value: Some(value) }),
         Modify::Delete { cf: Cf::Default, key } => Ok(Write { key, value: None }),

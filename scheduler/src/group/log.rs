@@ -23,9 +23,10 @@ use raft_core::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 use raft_core::{Error, RaftState, Storage, entry_size};
 use storage::{Cf, Cursor, Durability, Engine, Reader, WriteBatch};
 
-use super::change;
+use super::lazy_batch::LazyBatch;
 use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES};
 use super::snapshots::{SnapshotBuilder, StateImage};
+use super::terms::Terms;
 use crate::state::records::{CLUSTER_ID, MEMBERS, key_of, put_message};
 use crate::state::{self, Cluster, Options};
 
@@ -115,6 +116,7 @@ struct Standing {
     hard_state: HardState,
     truncated: Truncated,
     last: u64,
+    terms: Terms,
     /// Of the entries, roughly: those from before a start are not counted.
     bytes: u64,
     applied: u64,
@@ -132,7 +134,7 @@ pub(super) struct Log<E> {
 
 /// Writes that belong together, and where the log stands behind them.
 pub(super) struct Update {
-    batch: WriteBatch,
+    batch: LazyBatch,
     next: Standing,
 }
 
@@ -142,16 +144,19 @@ impl<E: Engine> Log<E> {
         let applied: Applied = load(&engine, APPLIED)?.unwrap_or_default();
         let mut newest = engine.cursor(Cf::Raft, Some(ENTRIES), Some(&end_of_entries()))?;
         newest.seek_to_last();
-        let last = match newest.valid() {
-            true => decode::<Entry>(newest.key(), newest.value())?.index,
-            false => truncated.index,
-        };
+        let (mut last, mut terms) = (truncated.index, Terms::default());
+        if newest.valid() {
+            let entry: Entry = decode(newest.key(), newest.value())?;
+            terms.append(&entry);
+            last = entry.index;
+        }
         newest.status()?;
         drop(newest);
         let now = Standing {
             hard_state: load(&engine, BALLOT)?.unwrap_or_default(),
             truncated,
             last,
+            terms,
             bytes: 0,
             applied: applied.index,
             members: applied.members.unwrap_or_default(),
@@ -184,7 +189,7 @@ impl<E: Engine> Log<E> {
     }
 
     pub(super) fn update(&self) -> Update {
-        Update { batch: WriteBatch::new(), next: self.now.clone() }
+        Update { batch: LazyBatch::default(), next: self.now.clone() }
     }
 
     /// Records that an update is written.
@@ -195,16 +200,18 @@ impl<E: Engine> Log<E> {
     /// Makes the update that is written next drop old applied entries. They count as compacted from now on.
     pub(super) fn truncate(&mut self, update: &mut Update) {
         let (from, applied) = (update.next.truncated.index, self.now.applied);
+        let factor = self.snapshots.log_limit_factor();
         let index = match () {
             () if applied <= from => return,
-            () if applied >= from + 2 * KEPT_ENTRIES => applied - KEPT_ENTRIES,
-            () if update.next.bytes > MAX_LOG_BYTES => from + (applied - from) / 2,
+            () if applied >= from + 2 * factor * KEPT_ENTRIES => applied - KEPT_ENTRIES,
+            () if update.next.bytes > factor * MAX_LOG_BYTES => from + (applied - from) / 2,
             () => return,
         };
         let Ok(term) = self.term(index) else { return };
         update.next.truncated = Truncated { index, term };
         self.now.truncated = update.next.truncated;
         update.next.bytes /= 2;
+        update.next.terms.forget_before(index);
         put(&mut update.batch, TRUNCATED, &update.next.truncated);
         update.batch.delete_range(Cf::Raft, entry_key(from), entry_key(index + 1));
     }
@@ -224,10 +231,10 @@ impl<E: Engine> Log<E> {
 impl Update {
     /// An empty update that is to be written after this one.
     pub(super) fn successor(&self) -> Self {
-        Self { batch: WriteBatch::new(), next: self.next.clone() }
+        Self { batch: LazyBatch::default(), next: self.next.clone() }
     }
 
-    pub(super) fn batch(&self) -> &WriteBatch {
+    pub(super) fn batch(&self) -> &LazyBatch {
         &self.batch
     }
 
@@ -240,9 +247,10 @@ impl Update {
     pub(super) fn restore(&mut self, snapshot: &Snapshot) -> Result<(), prost::DecodeError> {
         let SnapshotMetadata { conf_state, index, term } = snapshot.metadata.clone().unwrap_or_default();
         self.batch.delete_range(Cf::Default, Bytes::new(), Bytes::new());
-        change::add_to(&mut self.batch, snapshot.data.clone())?;
+        self.batch.add_change(snapshot.data.clone())?;
         self.batch.delete_range(Cf::Raft, ENTRIES, end_of_entries());
         (self.next.truncated, self.next.last) = (Truncated { index, term }, index);
+        self.next.terms = Terms::default();
         put(&mut self.batch, TRUNCATED, &self.next.truncated);
         self.next.members = conf_state.unwrap_or_default();
         self.set_applied(index);
@@ -254,6 +262,7 @@ impl Update {
         let Some(last) = entries.last() else { return };
         for entry in entries {
             self.next.bytes += entry_size(entry);
+            self.next.terms.append(entry);
             self.batch.put(Cf::Raft, entry_key(entry.index), entry.encode_to_vec());
         }
         if last.index < self.next.last {
@@ -278,14 +287,15 @@ impl Update {
     }
 
     /// The writes to the state.
-    pub(super) fn state(&mut self) -> &mut WriteBatch {
+    pub(super) fn state(&mut self) -> &mut LazyBatch {
         &mut self.batch
     }
 
-    /// Does it change who is a member, or where?
+    /// Whether it may change the members or their addresses.
     pub(super) fn changes_members(&self) -> bool {
         let is_member = |key: &Bytes| key.is_empty() || key.starts_with(MEMBERS);
-        self.batch.ops().iter().any(|op| op.cf() == Cf::Default && is_member(op.key()))
+        self.batch.has_encoded_changes()
+            || self.batch.ops().iter().any(|op| op.cf() == Cf::Default && is_member(op.key()))
     }
 }
 
@@ -326,6 +336,9 @@ impl<E: Engine> Storage for Log<E> {
             return Ok(self.now.truncated.term);
         }
         self.check(index..=index)?;
+        if let Some(term) = self.now.terms.get(index) {
+            return Ok(term);
+        }
         let entry: Option<Entry> = load(&self.engine, &entry_key(index)).map_err(|error| self.failed(error))?;
         entry.map(|entry| entry.term).ok_or_else(|| self.failed(corrupted(&entry_key(index), "the entry is missing")))
     }

@@ -24,7 +24,7 @@ use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
 use super::reach::Reach;
 use super::snapshots::SnapshotBuilder;
-use super::status::{Peers, STATUS};
+use super::status::{EtcdSpace, Peers, STATUS};
 use super::writes::Writes;
 use super::{LEASE_MS, change, joining, settings};
 use crate::state::records::{MEMBERS, Records};
@@ -96,6 +96,8 @@ pub struct Member<E: Engine> {
     pub(super) writes: Writes,
     pub(super) disk: Disk,
     pub(super) peers: Peers,
+    /// What a leader has last published. Earlier releases publish nothing.
+    pub(crate) etcd_space: Option<EtcdSpace>,
     pub(super) reach: Reach,
     /// See [`Member::is_state_current`].
     is_state_current: bool,
@@ -126,6 +128,7 @@ impl<E: Engine> Member<E> {
             writes: Writes::default(),
             disk: Disk::default(),
             peers: Peers::default(),
+            etcd_space: None,
             reach: Reach::default(),
             is_state_current: false,
             logger,
@@ -263,10 +266,15 @@ impl<E: Engine> Member<E> {
     /// # Errors
     /// The session is over. Nothing was appended then.
     pub fn propose(&mut self, session: u64, changes: WriteBatch) -> storage::Result<Position> {
+        self.propose_encoded(session, change::encode(changes)?)
+    }
+
+    /// Like [`Member::propose`], for an owner that encodes the changes outside its mutex.
+    pub(crate) fn propose_encoded(&mut self, session: u64, change: Bytes) -> storage::Result<Position> {
         if self.session.is_none_or(|current| current.number != session) {
             return Err(not_leading());
         }
-        let proposed = self.node.propose(Bytes::new(), change::encode(changes)?);
+        let proposed = self.node.propose(Bytes::new(), change);
         let (index, term) = proposed.map_err(|error| match error {
             raft_core::Error::ProposalDropped => storage::Error::Engine { message: error.to_string() },
             _ => not_leading(),
@@ -320,7 +328,7 @@ impl<E: Engine> Member<E> {
         loop {
             self.advance(now_ms, &mut send);
             let Some((batch, durability)) = self.begin_write() else { return Ok(()) };
-            let result = self.node.store().engine().write(batch, durability);
+            let result = batch.decode().and_then(|batch| self.node.store().engine().write(batch, durability));
             self.finish_write(result, &mut send)?;
         }
     }
@@ -372,7 +380,7 @@ impl<E: Engine> Member<E> {
                     session.lease_until_ms = 0; // others may decide now
                 }
             }
-        } else if let Err(error) = change::add_to(update.state(), entry.data.clone()) {
+        } else if let Err(error) = update.state().add_change(entry.data.clone()) {
             error!(self.logger, "skipped a log entry that cannot be decoded";
                 "index" => entry.index, "error" => %error);
         }

@@ -22,11 +22,12 @@
 //!
 //! A new scheduler joins with an empty log, and gets the state as a snapshot. It votes once it has caught up.
 
-mod change;
+pub(crate) mod change;
 mod corruption;
 mod disk;
 pub(crate) mod engine;
 mod joining;
+pub(crate) mod lazy_batch;
 mod log;
 mod member;
 pub(crate) mod reach;
@@ -35,6 +36,7 @@ mod redundancy;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;
+mod terms;
 #[cfg(any(feature = "shell", test))]
 pub(crate) mod transfer;
 mod writes;

@@ -52,6 +52,17 @@ pub(crate) struct Status {
     /// It has committed entries that its leader lacks.
     #[prost(bool, tag = "7")]
     pub(crate) has_diverged: bool,
+    #[prost(message, optional, tag = "8")]
+    pub(super) etcd: Option<EtcdSpace>,
+}
+
+/// The etcd API's use of its quota. Only a leader has the keys in memory, so the others report its figures.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct EtcdSpace {
+    #[prost(uint64, tag = "1")]
+    pub(crate) used: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) quota: u64,
 }
 
 impl Status {
@@ -115,6 +126,7 @@ impl<E: Engine> Member<E> {
             is_blocked: self.is_disk_blocked(),
             is_very_slow: self.disk.detector.is_very_slow(),
             has_diverged: self.node.raft.conflicts_with_leader(),
+            etcd: self.etcd_space,
         }
     }
 
@@ -151,6 +163,9 @@ impl<E: Engine> Member<E> {
         if let Ok(status) = Status::decode(context)
             && self.members.contains_key(&from)
         {
+            if from == self.node.raft.leader_id() {
+                self.etcd_space = status.etcd;
+            }
             self.disk.detector.record(from, Some(status.latency()));
             self.peers.statuses.insert(from, (status, self.peers.now));
         }

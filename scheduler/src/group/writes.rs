@@ -7,8 +7,9 @@
 
 use raft_core::Ready;
 use raft_core::eraftpb::Message;
-use storage::{Durability, Engine, WriteBatch};
+use storage::{Durability, Engine};
 
+use super::lazy_batch::LazyBatch;
 use super::log::Update;
 use super::member::{Member, load_members};
 
@@ -89,8 +90,8 @@ impl<E: Engine> Member<E> {
         self.writes.wait.is_none() && !self.writes.is_idle()
     }
 
-    /// The next write. The owner passes it to the engine, and the result to [`Member::finish_write`].
-    pub(crate) fn begin_write(&mut self) -> Option<(WriteBatch, Durability)> {
+    /// The next write. The owner decodes and writes it, and passes the result to [`Member::finish_write`].
+    pub(crate) fn begin_write(&mut self) -> Option<(LazyBatch, Durability)> {
         if !self.has_write() {
             return None;
         }

@@ -203,7 +203,7 @@ fn open_error(path: &Path, error: storage::Error) -> Error {
     Error::DataDir { path: path.to_owned(), reason }
 }
 
-/// The state is a few megabytes at most; little memory is enough.
+/// The leader serves from memory, and most writes are small, so small caches and buffers are enough.
 fn options() -> RocksOptions {
     RocksOptions {
         column_families: vec![Cf::Default, Cf::Raft],

@@ -53,9 +53,7 @@ impl Lane {
             | ("grpc.health.v1.Health" | "resource_manager.ResourceManager", _)
             // Their messages are read first: left unread, large ones would fill their connection's window.
             | ("etcdserverpb.KV" | "etcdserverpb.Watch" | "meta_storagepb.MetaStorage", _) => return None,
-            // A follower loads the keys to report their size.
-            ("etcdserverpb.Maintenance", _) => Self::SerializableReads,
-            ("etcdserverpb.Cluster" | "etcdserverpb.Auth", _)
+            ("etcdserverpb.Cluster" | "etcdserverpb.Maintenance" | "etcdserverpb.Auth", _)
             | (_, "GetMembers" | "GetClusterInfo" | "GetTime" | "LeaseKeepAlive") => Self::Liveness,
             ("etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => Self::Etcd,
             (_, "Tso") => Self::Timestamps,

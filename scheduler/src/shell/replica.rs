@@ -20,8 +20,9 @@ use tokio::sync::watch;
 use super::clock::Clock;
 use super::transport::{Reports, Transport};
 use crate::group::engine::undetermined;
+use crate::group::lazy_batch::LazyBatch;
 use crate::group::snapshots::StateImage;
-use crate::group::{Member, Position, Proposer, TICK_MS, View, not_leading};
+use crate::group::{Member, Position, Proposer, TICK_MS, View, change, not_leading};
 
 /// Members that are there exchange messages with every tick.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -249,7 +250,8 @@ impl<E: Engine> Replica<E> {
 
     /// Appends changes to the log, and begins to replicate them.
     pub(crate) fn propose(&self, session: u64, changes: WriteBatch) -> storage::Result<Position> {
-        self.drive(|member, _| member.propose(session, changes))
+        let change = change::encode(changes)?;
+        self.drive(|member, _| member.propose_encoded(session, change))
     }
 
     /// Waits until a proposal of `session` is applied. The member bounds the wait.
@@ -318,7 +320,7 @@ impl<E: Engine> Replica<E> {
     #[allow(clippy::disallowed_methods, reason = "it waits in real time")]
     fn keep_writing(&self) {
         while let Some((batch, durability)) = self.next_write() {
-            let result = self.engine.write(batch, durability);
+            let result = batch.decode().and_then(|batch| self.engine.write(batch, durability));
             let send = &mut |message| self.transport.send(message);
             if !self.drive(|member, _| self.check_write(member.finish_write(result, send))) {
                 std::thread::sleep(TICK);
@@ -334,7 +336,7 @@ impl<E: Engine> Replica<E> {
         }
     }
 
-    fn next_write(&self) -> Option<(WriteBatch, Durability)> {
+    fn next_write(&self) -> Option<(LazyBatch, Durability)> {
         let mut member = self.lock();
         while !self.is_stopping() && self.check_not_failed().is_ok() {
             if let Some(write) = member.begin_write() {

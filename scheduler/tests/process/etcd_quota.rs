@@ -3,7 +3,10 @@
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RangeRequest, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{
+    AlarmRequest, AlarmType, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, StatusResponse,
+    TxnRequest, request_op,
+};
 use proto::healthpb::Problem;
 use tonic::Code;
 
@@ -68,7 +71,8 @@ impl Group {
         let is_full = problem.is_some();
         for member in 0..3 {
             assert!(metrics(member).await.contains(&format!("\ntinykv_scheduler_etcd_quota_bytes {}\n", mib << 20)));
-            assert_eq!(self.status_with(member, keys).await.errors.concat().contains("alarm:NOSPACE"), is_full);
+            let has_alarm = async || self.status_with(member, keys).await.errors.concat().contains("alarm:NOSPACE");
+            wait_until("status that agrees with health", async || (has_alarm().await == is_full).then_some(())).await;
             let mut maintenance = MaintenanceClient::connect(self.url(member)).await.unwrap();
             let mut call = async |action: AlarmAction, alarm: AlarmType| {
                 let request = AlarmRequest { action: action.into(), alarm: alarm.into(), member_id: 0 };
@@ -126,10 +130,33 @@ async fn the_largest_quota_is_copied_to_a_new_member_whatever_its_own_and_surviv
     group.flags = quota(16);
     group.run(replaced);
     group.wait_complete().await;
-    group.status_with(replaced, 255).await;
+    let local = RangeRequest { serializable: true, count_only: true, ..all };
+    let copied = KvClient::connect(group.url(replaced)).await.unwrap().range(local).await.unwrap();
+    assert_eq!(copied.get_ref().count, 255);
 
     let leader = group.leader().await;
     group.kill(leader);
     wait_until("deletion", async || group.client().await.etcd_delete("001".into()).await.ok()).await;
     group.status_with(group.leader().await, 254).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
+async fn the_largest_deletion_and_its_compactions_cause_no_election() {
+    const KEYS: i64 = 900_000;
+    let group = Group::start_with(quota(256)).await;
+    let mut kv = KvClient::connect(group.url(group.leader().await)).await.unwrap();
+    let put = |number: i64| PutRequest { key: format!("{number:032}").into(), ..Default::default() };
+    let mut term = 0;
+    for first in (0..KEYS).step_by(125) {
+        let operation = |number| RequestOp { request: Some(request_op::Request::RequestPut(put(number))) };
+        let txn = TxnRequest { success: (first..first + 125).map(operation).collect(), ..Default::default() };
+        term = kv.txn(txn).await.unwrap().into_inner().header.unwrap().raft_term;
+    }
+    let all = DeleteRangeRequest { key: "0".into(), range_end: "1".into(), ..Default::default() };
+    assert_eq!(kv.delete_range(all).await.unwrap().get_ref().deleted, KEYS);
+    for number in 0..5 {
+        assert_eq!(kv.put(put(number)).await.unwrap().into_inner().header.unwrap().raft_term, term);
+    }
+    assert!(term > 0);
 }

@@ -61,11 +61,6 @@ impl SerializableReader {
         self.gc_safe_point
     }
 
-    #[cfg(feature = "shell")]
-    pub(crate) fn usage(&self, quota: usize) -> super::Usage {
-        self.history.sizes().usage(quota)
-    }
-
     /// Reads keys. The response may take `room` bytes.
     ///
     /// # Errors

@@ -86,3 +86,19 @@ fn a_leader_that_cannot_read_entries_for_a_follower_resigns() {
     world.run_until("catching up", 5_000, |world| world.nodes[&lagging].member.as_ref().unwrap().view().applied > last);
     assert_ne!(leader(&mut world), corrupted);
 }
+
+/// The last entry can have many MiB. Its absence shows any read of it.
+#[test]
+fn an_idle_group_reads_no_entry() {
+    let mut world = World::with_members(1, 3);
+    let current = leader(&mut world);
+    world.run_for(500);
+    for node in world.nodes.values() {
+        let mut damage = WriteBatch::new();
+        damage.delete_range(Cf::Raft, "entry/", "entry0");
+        node.engine.write(damage, Durability::Sync).unwrap();
+    }
+    world.run_for(2_000);
+    assert_eq!(leader(&mut world), current);
+    assert!((1..=3).all(|id| world.member(id).unwrap().corruption().is_none()));
+}

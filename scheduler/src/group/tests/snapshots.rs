@@ -1,8 +1,10 @@
 //! Snapshots that the member's owner builds, however long that takes.
 
 use raft_core::{Error, Storage};
+use storage::WriteBatch;
 
 use super::world::World;
+use crate::group::settings::KEPT_ENTRIES;
 use crate::group::snapshots::StateImage;
 
 /// The leader is member 1, and waits for the image for member 2.
@@ -63,4 +65,19 @@ fn an_image_whose_recipient_has_gone_is_freed() {
     build(&mut world, serve_for_five_seconds);
     serve_for_five_seconds(&mut world);
     assert_no_snapshot(&world, 2);
+}
+
+#[test]
+fn the_log_keeps_the_entries_after_an_image_until_its_recipient_has_had_time() {
+    let mut world = awaiting_image();
+    let write = |world: &mut World, count| {
+        let session = world.session(1).unwrap();
+        world.drive(1, |member| (0..count).for_each(|_| _ = member.propose(session, WriteBatch::new()).unwrap()));
+        world.run_for(100);
+    };
+    build(&mut world, |world| [1, 2 * KEPT_ENTRIES, 1].into_iter().for_each(|count| write(world, count)));
+    world.run_until("catching up", 2_000, |world| world.member(2).unwrap().view().applied > 2 * KEPT_ENTRIES);
+    world.run_for(65_000);
+    write(&mut world, 1);
+    assert!(world.member(1).unwrap().node.store().first_index().unwrap() > KEPT_ENTRIES);
 }

@@ -245,7 +245,8 @@ impl World {
             drop(member.work(now_ms, |message| messages.push(message)));
         } else {
             member.advance(now_ms, &mut |message| messages.push(message));
-            if let Some(write) = member.begin_write() {
+            if let Some((batch, durability)) = member.begin_write() {
+                let write = (batch.decode().unwrap(), durability);
                 let sync_ms = if write.1 == Durability::Sync { self.rng.random_range(node.sync_ms.clone()) } else { 0 };
                 let retry_ms = if member.writes.failure.is_some() { TICK_MS } else { 0 };
                 let result = self.rng.random::<bool>().then(|| node.engine.write(write.0.clone(), write.1));

@@ -166,9 +166,8 @@ impl<E: Engine> Node<E> {
     /// This scheduler is not the leader, or cannot read its state.
     pub(crate) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
         let mut corrupted = self.replica.with_member(|member| member.corrupted_members());
-        let read =
-            self.restore_markers().and_then(|markers| Ok((markers, self.pruning_records()?, Some(self.etcd_usage()?))));
-        let (restore_markers, pruning_records, etcd_usage) = match read {
+        let read = self.restore_markers().and_then(|markers| Ok((markers, self.pruning_records()?)));
+        let (restore_markers, pruning_records) = match read {
             Ok(found) => found,
             Err(error @ Error::Storage(storage::Error::Region(_) | storage::Error::DiskFull { .. })) => {
                 return Err(error);
@@ -183,7 +182,7 @@ impl<E: Engine> Node<E> {
         let observations = Observations {
             restore_markers,
             pruning_records,
-            etcd_usage,
+            etcd_usage: self.etcd_usage(),
             scheduler_problems: self.scheduler_problems(),
             unreachable_schedulers: members.iter().filter(|it| !self.hears(it.member_id)).cloned().collect(),
             corrupted_schedulers: members.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),

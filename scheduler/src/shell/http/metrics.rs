@@ -97,7 +97,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
     if leads && let Ok(records) = node.backup_records() {
         add_backups(&records, &moment);
     }
-    if leads && let Ok(usage) = node.etcd_usage() {
+    if leads && let Some(usage) = node.etcd_usage() {
         let help = "Size of the etcd API's keys and values that counts towards the quota";
         moment.add_one("tinykv_scheduler_etcd_used_bytes", help, usage.used as u64);
     }

@@ -30,7 +30,7 @@ impl Watches {
 async fn an_empty_scheduler_reports_the_tested_version_and_a_size_to_divide_by() {
     let scheduler = TestScheduler::start().await;
     let status = MaintenanceClient::new(scheduler.channel().await).status(StatusRequest {}).await.unwrap().into_inner();
-    assert_eq!((status.version.as_str(), status.db_size), ("3.5.13", 1));
+    assert!(status.version == "3.5.13" && status.db_size > 0, "{status:?}");
 }
 
 /// etcd fixed this in 3.5.8.

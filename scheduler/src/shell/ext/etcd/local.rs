@@ -9,11 +9,11 @@ use proto::etcdserverpb::{
     AuthenticateResponse, Member, MemberListRequest, MemberListResponse, ResponseHeader, StatusRequest, StatusResponse,
 };
 use proto::pdpb;
-use storage::Engine;
+use storage::{Cf, Engine};
 use tonic::{Request, Response, Status};
 
 use super::{Answer, EtcdService};
-use crate::ext::etcd::newest_revision;
+use crate::ext::etcd::{Usage, newest_revision};
 use crate::ext::health::etcd::full_quota;
 use crate::state::Error;
 
@@ -56,9 +56,9 @@ impl<E: Engine> Maintenance for EtcdService<E> {
     /// Unlike etcd's, the alarm is not stored: it lasts exactly as long as the quota is full.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
         let AlarmRequest { action, alarm, .. } = request.into_inner();
-        let usage = self.0.etcd_usage().map_err(|error| self.0.refuse_etcd(error))?;
+        let usage = self.0.etcd_usage();
         let is_selected = matches!(AlarmType::try_from(alarm), Ok(AlarmType::None | AlarmType::Nospace));
-        let alarms = match (AlarmAction::try_from(action), full_quota(usage).filter(|_| is_selected)) {
+        let alarms = match (AlarmAction::try_from(action), usage.and_then(full_quota).filter(|_| is_selected)) {
             (Ok(AlarmAction::Get | AlarmAction::Deactivate), None) => Vec::new(),
             (Ok(AlarmAction::Get), Some(_)) => {
                 vec![AlarmMember { member_id: self.0.own.member_id, alarm: AlarmType::Nospace.into() }]
@@ -79,10 +79,13 @@ impl<E: Engine> Maintenance for EtcdService<E> {
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let view = self.0.replica.view().borrow().clone();
-        let usage = self.0.etcd_usage().map_err(|error| self.0.refuse_etcd(error))?;
+        let usage = self.0.etcd_usage();
+        let estimate = || self.0.replica.engine.approximate_size(Cf::Default, None, None);
+        let bytes = usage.map_or_else(estimate, |usage| Ok(usage.used as u64));
         // Tools divide by the size.
-        let bytes = usage.used.max(1) as i64;
-        let alarm = usage.is_full().then(|| format!("memberID:{} alarm:NOSPACE", self.0.own.member_id));
+        let bytes = bytes.map_err(|cause| self.0.broken(&cause))?.max(1) as i64;
+        let alarm =
+            usage.is_some_and(Usage::is_full).then(|| format!("memberID:{} alarm:NOSPACE", self.0.own.member_id));
         self.local(StatusResponse {
             version: PROTOCOL_VERSION.to_owned(),
             db_size: bytes,
