@@ -270,7 +270,11 @@ mod tests {
     #[test]
     fn a_terminal_gets_the_time_of_day() {
         let mut text = Vec::new();
-        write_line(&mut text, &Line::Resolved { resolved_ts: timestamp(1000, 0), keyspace_id: None }, true);
+        write_line(
+            &mut text,
+            &Line::Resolved { resolved_ts: kv_types::timestamp::timestamp(1000, 0), keyspace_id: None },
+            true,
+        );
         assert_eq!(text, b"{\"resolved_ts\":262144000,\"time\":\"1970-01-01T00:00:01.000Z\"}\n");
     }
 

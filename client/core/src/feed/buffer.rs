@@ -36,10 +36,19 @@ impl Buffer {
         }
         self.bytes += size(&change);
         self.bytes -= self.changes.insert((change.commit_ts, change.key.clone()), change).as_ref().map_or(0, size);
-        while self.bytes > self.limit
-            && let (Some(&(oldest, _)), Some(&(newest, _))) =
-                (self.changes.keys().next(), self.changes.keys().next_back())
-            && oldest < newest
+        self.shrink_to(self.limit);
+    }
+
+    /// The newest commit timestamp, unless it is the only one.
+    pub(super) fn discardable_ts(&self) -> Option<u64> {
+        let (oldest, newest) = (self.changes.keys().next()?.0, self.changes.keys().next_back()?.0);
+        (oldest < newest).then_some(newest)
+    }
+
+    /// Discards the newest changes.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        while self.bytes > bytes
+            && let Some(newest) = self.discardable_ts()
         {
             while let Some(last) = self.changes.last_entry().filter(|last| last.key().0 == newest) {
                 self.bytes -= size(&last.remove());

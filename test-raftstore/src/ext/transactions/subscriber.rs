@@ -157,7 +157,8 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn new(sender: &Sender<World>, read_ahead: usize) -> Self {
-        Self { feeds: SharedFeeds::new(sender.clone(), read_ahead), sender: sender.clone(), streams: BTreeMap::new() }
+        let feeds = SharedFeeds::new(sender.clone(), read_ahead).always_sharing();
+        Self { feeds, sender: sender.clone(), streams: BTreeMap::new() }
     }
 
     /// Subscribes the waiting parts of these feeds, and fetches from every stream once. New streams get the ids after

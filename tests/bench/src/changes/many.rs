@@ -1,15 +1,15 @@
-//! Many feeds of one client: their cost, and their delay beside a consumer that does not read.
+//! Many feeds of one client: their cost, and their delay beside a slow consumer.
 //!
-//! Each feed follows one key. A further one follows bulk writes, and is read in one turn but not in the other.
+//! Each feed follows one key. A further one follows bulk writes in many regions. It is read at once in the first turn,
+//! not at all in the second, and slowly in the third, in which it scans its backlog again.
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use client::{ChangeFeed, Client};
+use client::{ChangeFeed, Client, KeyRange};
 use client_core::feed::shared::STREAMS_PER_STORE;
 use futures_util::future::join_all;
-use test_cluster::Cluster;
 use test_cluster::process::resident_kib;
+use test_cluster::{Cluster, ctl};
 
 use super::{now, receive, write};
 use crate::common::connection::key;
@@ -21,10 +21,16 @@ use crate::common::{servers, settings};
 const ROUNDS: usize = 60;
 /// The feeds that are replaced in each round.
 const REPLACED: usize = 10;
-const BULK_KEY: &str = "bulk";
+const BULK_PREFIX: &str = "bulk";
+const BULK_REGIONS: usize = 30;
+const SLOW_CONSUMER_PAUSE: Duration = Duration::from_secs(1);
 
 fn open(client: &Client, number: usize, since: u64) -> ChangeFeed {
     client.changes(key(number as u64)..=key(number as u64), since, false)
+}
+
+fn bulk_key(number: usize) -> String {
+    format!("{BULK_PREFIX}{}", number % BULK_REGIONS)
 }
 
 async fn open_files(cluster: &Cluster) -> Vec<f64> {
@@ -35,6 +41,9 @@ async fn open_files(cluster: &Cluster) -> Vec<f64> {
 pub(super) async fn run(report: &mut Report, cluster: &Cluster, client: &Client) {
     let (count, this) = (settings::variable("FEEDS", 1000_usize).max(1), [std::process::id()]);
     let memory = || servers::each(&this, resident_kib).sum::<f64>();
+    for number in 0..BULK_REGIONS {
+        ctl::run(cluster, &["region", "split", "--txn", &bulk_key(number)]);
+    }
     // This opens the connection for other requests.
     write(client.clone(), 0..1).await.expect("write");
     let (files, kib, since, began) = (open_files(cluster).await, memory(), now(client).await, Instant::now());
@@ -50,34 +59,44 @@ pub(super) async fn run(report: &mut Report, cluster: &Cluster, client: &Client)
     let cpu = servers::cpu_percent(&this, Duration::from_secs(5)).await;
     report.push("client CPU time of the idle feeds", cpu, "%", Goal::None);
 
-    let bulk = async || client.changes(Bytes::from(BULK_KEY)..=Bytes::from(BULK_KEY), now(client).await, false);
+    let bulk = async || client.changes(KeyRange::prefix(BULK_PREFIX), now(client).await, false);
     let reader = tokio::spawn(receive(bulk().await, ROUNDS as u64));
     let usual = turn(client, &mut feeds).await;
     reader.await.expect("the bulk feed's consumer");
     let unread = bulk().await;
     let beside_unread = turn(client, &mut feeds).await;
     assert!(unread.status().is_suspended, "the unread feed has not filled its buffer");
-    let (began, caught_up) = (Instant::now(), receive(unread, ROUNDS as u64).await);
-    for (name, delays) in [("while all are read", &usual), ("beside an unread feed", &beside_unread)] {
+    let (beside_slow, ()) = tokio::join!(turn(client, &mut feeds), receive_slowly(unread, 2 * ROUNDS));
+    let others = [("beside an unread feed", &beside_unread), ("beside a slow feed", &beside_slow)];
+    for (name, delays) in [("while all are read", &usual)].into_iter().chain(others) {
         for (figure, share) in [("median", 0.5), ("p99", 0.99)] {
             report.push(&format!("{figure} delay {name}"), quantile(delays.iter().copied(), share), "ms", Goal::None);
         }
     }
-    report.push("ratio of the medians", median(beside_unread) / median(usual), "times", Goal::AtMost(1.5));
-    report.push("catch-up of the unread feed", (caught_up - began).as_secs_f64(), "s", Goal::None);
+    for (name, delays) in others {
+        let ratio = median(delays.clone()) / median(usual.clone());
+        report.push(&format!("ratio of the medians {name}"), ratio, "times", Goal::AtMost(1.5));
+    }
+}
+
+async fn receive_slowly(mut feed: ChangeFeed, mut changes: usize) {
+    while changes > 0 {
+        tokio::time::sleep(SLOW_CONSUMER_PAUSE).await;
+        changes -= feed.next().await.expect("read from the slow feed").changes.len();
+    }
 }
 
 /// The milliseconds from each commit to its delivery, while feeds are added and dropped.
 async fn turn(client: &Client, feeds: &mut [ChangeFeed]) -> Vec<f64> {
     let mut delays = Vec::new();
-    for _ in 0..ROUNDS {
+    for round in 0..ROUNDS {
         let since = now(client).await;
         for number in [(); REPLACED].map(|()| rand::random_range(0..feeds.len())) {
             feeds[number] = open(client, number, since);
         }
         // Otherwise the commits would keep in step with the stores' rounds.
         tokio::time::sleep(Duration::from_millis(rand::random_range(0..200))).await;
-        Kind::Transactional.put(client, vec![(BULK_KEY.into(), vec![0; 1 << 20].into())]).await.expect("write");
+        Kind::Transactional.put(client, vec![(bulk_key(round).into(), vec![0; 1 << 20].into())]).await.expect("write");
         let first = rand::random_range(0..feeds.len());
         let end = feeds.len().min(first + 20);
         write(client.clone(), first as u64..end as u64).await.expect("write");

@@ -7,11 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::cdcpb::event::{LogType, Row};
 
+use super::streams::Pool;
 use crate::error::Error;
 use crate::feed::{Changes, Feed};
 
 pub(super) const STARTING: &str = "no store has responded yet";
+/// A store runs this many scans of one stream at a time, so a feed with more parts would make others wait.
+const MAX_LIGHT_PARTS: usize = 4;
 
 /// A part of a feed whose region the driver must locate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +41,8 @@ pub(super) struct Attempt {
     pub(super) region_and_store: Option<(u64, u64)>,
     /// Why no store serves the part. Only rows clear it, so it lasts through retries.
     pub(super) failure: Option<String>,
+    /// Whether an initial scan has finished. It lasts through retries too, so endless ones count as a stall.
+    is_scanned: bool,
 }
 
 /// Bytes of buffered changes.
@@ -58,17 +64,29 @@ pub(super) struct Member {
     pub(super) unread: Option<(Changes, usize)>,
     /// The resolved timestamp of the last batch that the consumer has taken.
     pub(super) delivered: u64,
-    /// The least resolved timestamp of the parts, and the time when that last changed.
+    /// The least resolved timestamp of the parts, and the time when it or its part's scan last advanced.
     received: u64,
     pub(super) advanced_at: Duration,
     pub(super) usage: Usage,
+    has_restarted: bool,
 }
 
 impl Member {
     pub(super) fn new(feed: Feed, now: Duration) -> Self {
         let (lookups, attempts, unread, usage) = Default::default();
         let (phase, delivered, received) = (Phase::Running, feed.resolved, feed.resolved);
-        let mut member = Self { feed, phase, lookups, attempts, unread, delivered, received, advanced_at: now, usage };
+        let mut member = Self {
+            feed,
+            phase,
+            lookups,
+            attempts,
+            unread,
+            delivered,
+            received,
+            advanced_at: now,
+            usage,
+            has_restarted: false,
+        };
         member.start(now);
         member
     }
@@ -78,8 +96,32 @@ impl Member {
         self.lookups.insert(Lookup { due, start });
     }
 
+    pub(super) fn pool(&self) -> Pool {
+        if self.has_restarted || self.feed.parts.len() > MAX_LIGHT_PARTS { Pool::Heavy } else { Pool::Light }
+    }
+
+    /// Records that a store serves a subscription.
+    pub(super) fn on_rows(&mut self, request_id: u64, rows: &[Row], now: Duration) {
+        let Some(start) = self.feed.requests.get(&request_id) else { return };
+        let Some(attempt) = self.attempts.get_mut(start) else { return };
+        attempt.failure = None;
+        if !attempt.is_scanned {
+            attempt.is_scanned = rows.iter().any(|row| row.r#type() == LogType::Initialized);
+            if self.feed.parts[start].resolved <= self.received {
+                self.advanced_at = now;
+            }
+        }
+    }
+
+    /// Starts again after changes were discarded.
+    pub(super) fn restart(&mut self, now: Duration) {
+        self.has_restarted = true;
+        self.attempts.values_mut().for_each(|attempt| attempt.is_scanned = false);
+        self.start(now);
+    }
+
     /// Schedules all parts of a feed that has no subscriptions.
-    pub(super) fn start(&mut self, now: Duration) {
+    fn start(&mut self, now: Duration) {
         (self.phase, self.lookups, self.advanced_at) = (Phase::Running, BTreeSet::new(), now);
         for start in self.feed.waiting.clone() {
             self.schedule(start, now, STARTING);

@@ -25,8 +25,9 @@ use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, event};
 pub use self::member::Lookup;
 use self::member::{Member, Phase, STARTING, Usage};
 pub use self::status::{FeedStatus, SlowRegion, UncoveredRange};
-use self::streams::{SMALL, Streams};
+use self::streams::Streams;
 pub use self::streams::{STREAMS_PER_STORE, StreamId};
+use super::buffer::Buffer;
 use super::{Changes, Feed};
 use crate::error::{Error, Result, Unreachable};
 use crate::regions::Region;
@@ -75,8 +76,16 @@ impl<C: Cluster> SharedFeeds<C> {
         Self { sender, members, streams, last_feed: 0, last_request: 0, usage, read_ahead_limit, clock, wakeups }
     }
 
-    /// Adds a new feed. The changes of the other feeds count towards its [buffer limit](Feed::set_buffer_limit), but it
-    /// can always use an equal share of that.
+    /// Makes even two feeds share a stream, so that a test needs only a few.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn always_sharing(mut self) -> Self {
+        self.streams.always_shares = true;
+        self
+    }
+
+    /// Adds a new feed. While its buffer is the largest, the changes of the other feeds count towards its
+    /// [limit](Feed::set_buffer_limit), but it can always use an equal share of that.
     pub fn add(&mut self, feed: Feed) -> FeedId {
         self.last_feed += 1;
         self.members.insert(FeedId(self.last_feed), Member::new(feed, self.sender.cluster().now()));
@@ -93,6 +102,7 @@ impl<C: Cluster> SharedFeeds<C> {
     pub fn end(&mut self, id: FeedId, error: Error) {
         if !self.has_ended(id) {
             self.stop(id, Phase::Ended(error));
+            self.streams.release(id);
             self.wakeups.extend([Wakeup::Deliver(id), Wakeup::Locate(id)]);
         }
     }
@@ -140,7 +150,7 @@ impl<C: Cluster> SharedFeeds<C> {
             // The keys after the region have become a new part.
             member.schedule(request.end_key.clone(), now, STARTING);
         }
-        self.wakeups.insert(self.streams.subscribe(id, parts <= SMALL, store, request));
+        self.wakeups.insert(self.streams.subscribe(id, member.pool(), store, request));
     }
 
     /// Removes and returns the next request to send on a stream.
@@ -166,23 +176,14 @@ impl<C: Cluster> SharedFeeds<C> {
     /// Handles one event, or the resolved timestamp, of one subscription.
     fn dispatch(&mut self, request_id: u64, message: ChangeDataEvent) {
         let Some(id) = self.streams.route(request_id).map(|route| route.feed) else { return };
-        let feeds = self.members.len();
         let member = self.members.get_mut(&id).expect("invariant: a removed feed has no subscriptions");
         match message.events.first().and_then(|event| event.event.as_ref()) {
             Some(event::Event::Error(_)) => _ = self.streams.forget(request_id),
-            Some(event::Event::Entries(_)) => {
-                if let Some(attempt) = member.feed.requests.get(&request_id).and_then(|it| member.attempts.get_mut(it))
-                {
-                    attempt.failure = None;
-                }
-            }
+            Some(event::Event::Entries(rows)) => member.on_rows(request_id, &rows.entries, self.sender.cluster().now()),
             Some(event::Event::ResolvedTs(_)) | None => {}
         }
-        let (limit, others) = (member.feed.buffer.limit, self.usage.buffered - member.usage.buffered);
-        member.feed.set_buffer_limit(limit.saturating_sub(others).max(limit / feeds));
-        let lost = member.feed.take(message).pop();
-        member.feed.set_buffer_limit(limit);
-        if let Some(lost) = lost {
+        let limit = member.feed.buffer.limit;
+        if let Some(lost) = member.feed.take(message).pop() {
             self.wakeups.extend(self.streams.cancel(request_id).into_iter().chain([Wakeup::Locate(id)]));
             let (start, failure) = (lost.start.clone(), status::describe(&lost));
             match self.sender.subscription_ended(lost) {
@@ -191,6 +192,20 @@ impl<C: Cluster> SharedFeeds<C> {
             }
         }
         self.advance(id);
+        while self.usage.buffered > limit && self.shrink_largest_buffer() {}
+    }
+
+    /// Discards changes of the feed with the most, so that its backlog makes no other feed scan again. Returns whether
+    /// that has freed memory.
+    fn shrink_largest_buffer(&mut self) -> bool {
+        let (feeds, total) = (self.members.len(), self.usage.buffered);
+        let can_shrink = |buffer: &Buffer| buffer.bytes > buffer.limit / feeds && buffer.discardable_ts().is_some();
+        let candidates = self.members.values_mut().filter(|member| can_shrink(&member.feed.buffer));
+        let Some(largest) = candidates.max_by_key(|member| member.usage.buffered) else { return false };
+        let (limit, others) = (largest.feed.buffer.limit, total - largest.usage.buffered);
+        largest.feed.buffer.shrink_to(limit.saturating_sub(others).max(limit / feeds));
+        largest.account(&mut self.usage);
+        self.usage.buffered < total
     }
 
     /// Handles the failure of a stream. Its feeds subscribe again, or end if the cause is final.
@@ -231,7 +246,7 @@ impl<C: Cluster> SharedFeeds<C> {
             Phase::Ended(_) => {}
             Phase::Running => self.advance(id),
             Phase::Suspended => {
-                member.start(self.sender.cluster().now());
+                member.restart(self.sender.cluster().now());
                 self.wakeups.insert(Wakeup::Locate(id));
             }
         }
@@ -247,7 +262,7 @@ impl<C: Cluster> SharedFeeds<C> {
         if member.feed.must_rewind() {
             self.wakeups.extend(member.feed.requests.keys().filter_map(|request| self.streams.cancel(*request)));
             member.feed.rewind();
-            member.start(now);
+            member.restart(now);
             self.wakeups.insert(Wakeup::Locate(id));
         }
         member.account(&mut self.usage);

@@ -1,5 +1,8 @@
 //! Assigns subscriptions to streams, and queues their requests. Owner: [`SharedFeeds`](super::SharedFeeds).
 //!
+//! A store schedules scans and resolved timestamps, and divides its quotas, by stream. So a feed has a stream to itself
+//! while one is free, and heavy feeds have a pool of their own.
+//!
 //! Invariants: a store has at most [`STREAMS_PER_STORE`] streams. A subscription has at most one queued request, so a
 //! store that reads nothing cannot make a queue grow beyond the subscriptions.
 
@@ -10,16 +13,27 @@ use proto::cdcpb::change_data_request::{Deregister, Request};
 
 use super::{FeedId, Wakeup};
 
-/// A store resolves streams with at most this many subscriptions ahead of larger ones, up to 1,000 subscriptions.
-pub(super) const SMALL: usize = 100;
-/// The most streams to one store: ten for small feeds, and one for large feeds and all further subscriptions.
-pub const STREAMS_PER_STORE: usize = 11;
+/// Stores prefer streams with up to 100 subscriptions, so one pool holds more than 1,000 feeds at full speed.
+const STREAMS_PER_POOL: usize = 12;
+/// The most streams to one store.
+pub const STREAMS_PER_STORE: usize = 2 * STREAMS_PER_POOL;
+
+/// Which feeds may share a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pool {
+    Light,
+    /// Feeds that have many regions, or have had to request changes again.
+    Heavy,
+}
+
+/// One of a pool's streams to each store.
+type Slot = (Pool, usize);
 
 /// Identifies a stream. Ids are never reused, so the late failure of a stream cannot end its successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StreamId {
     store: u64,
-    slot: usize,
+    slot: Slot,
     first_request: u64,
 }
 
@@ -48,7 +62,11 @@ pub(super) struct Route {
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     /// By store and slot.
-    open: BTreeMap<(u64, usize), Stream>,
+    open: BTreeMap<(u64, Slot), Stream>,
+    /// Where each feed's new subscriptions go.
+    slots: BTreeMap<FeedId, Slot>,
+    feeds_in_slot: BTreeMap<Slot, usize>,
+    pub(super) always_shares: bool,
     /// By request id.
     routes: BTreeMap<u64, Route>,
 }
@@ -62,10 +80,29 @@ impl Streams {
         self.routes.get(&request_id).copied()
     }
 
-    pub(super) fn subscribe(&mut self, feed: FeedId, is_small: bool, store: u64, request: ChangeDataRequest) -> Wakeup {
-        let (ChangeDataRequest { request_id, region_id, .. }, last) = (&request, STREAMS_PER_STORE - 1);
-        let fits = |slot| self.open.get(&(store, slot)).is_none_or(|stream| stream.subscriptions.len() < SMALL);
-        let slot = (0..last).find(|slot| is_small && fits(*slot)).unwrap_or(last);
+    /// The feed's slot in `pool`: its previous one, or else the one with the fewest feeds.
+    fn assign(&mut self, feed: FeedId, pool: Pool) -> Slot {
+        if let Some(slot) = self.slots.get(&feed).filter(|slot| slot.0 == pool) {
+            return *slot;
+        }
+        self.release(feed);
+        let slots = (0..if self.always_shares { 1 } else { STREAMS_PER_POOL }).map(|number| (pool, number));
+        let slot = slots.min_by_key(|slot| self.feeds_in_slot.get(slot).unwrap_or(&0));
+        let slot = slot.expect("invariant: a pool has a slot");
+        *self.feeds_in_slot.entry(slot).or_default() += 1;
+        self.slots.insert(feed, slot);
+        slot
+    }
+
+    /// Frees the feed's slot for another.
+    pub(super) fn release(&mut self, feed: FeedId) {
+        if let Some(slot) = self.slots.remove(&feed) {
+            self.feeds_in_slot.entry(slot).and_modify(|count| *count -= 1);
+        }
+    }
+
+    pub(super) fn subscribe(&mut self, feed: FeedId, pool: Pool, store: u64, request: ChangeDataRequest) -> Wakeup {
+        let (ChangeDataRequest { request_id, region_id, .. }, slot) = (&request, self.assign(feed, pool));
         let stream = self.open.entry((store, slot)).or_insert_with(|| Stream {
             id: StreamId { store, slot, first_request: *request_id },
             subscriptions: BTreeSet::new(),

@@ -62,6 +62,10 @@ impl Cluster for TwoRegions {
 type Feeds = SharedFeeds<TwoRegions>;
 
 fn feeds(read_ahead: usize) -> Feeds {
+    pooled_feeds(read_ahead).always_sharing()
+}
+
+fn pooled_feeds(read_ahead: usize) -> Feeds {
     SharedFeeds::new(Sender::new(Arc::default(), Duration::from_secs(1)), read_ahead)
 }
 
@@ -102,9 +106,9 @@ fn open(feeds: &mut Feeds, feed: Feed) -> (FeedId, StreamId, u64) {
 
 #[test]
 fn thousands_of_feeds_share_few_streams_and_get_only_their_own_changes() {
-    let feeds = &mut feeds(usize::MAX);
+    let feeds = &mut pooled_feeds(usize::MAX);
     let all = Vec::from_iter((100..3100).map(|ts| (open(feeds, of_first_region()), ts)));
-    assert_eq!(BTreeSet::from_iter(all.iter().map(|((_, stream, _), _)| stream)).len(), STREAMS_PER_STORE);
+    assert_eq!(BTreeSet::from_iter(all.iter().map(|((_, stream, _), _)| stream)).len(), STREAMS_PER_STORE / 2);
     let events = all.iter().flat_map(|((.., request), ts)| committed(*request, "a", *ts).events).collect();
     feeds.receive(ChangeDataEvent { events, resolved_ts: None });
     for ((id, _, request), ts) in all {
@@ -227,4 +231,70 @@ fn a_feed_that_starts_in_the_future_is_not_stalled() {
     feeds.sender.cluster().seconds.store(15, Ordering::Relaxed);
     feeds.set_time(9);
     assert_eq!(feeds.stalled().count(), 0);
+}
+
+/// Adds a feed of many regions on store 1, and returns the stream of each.
+fn open_large(feeds: &mut Feeds) -> (FeedId, Vec<StreamId>) {
+    let id = feeds.add(of_first_region());
+    let streams = (1..=50).map(|number| {
+        let lookup = feeds.lookups(id).next().cloned().unwrap();
+        let (start_key, end_key) = (lookup.start.clone(), encode_bytes(&[number]).into());
+        let peers = vec![Peer { id: 1, store_id: 1, ..Default::default() }];
+        let region = metapb::Region { id: number.into(), start_key, end_key, peers, ..Default::default() };
+        let cache = crate::regions::RegionCache::default();
+        cache.learn([(region, None)], Duration::ZERO, 0);
+        feeds.located(id, &lookup, Ok(cache.locate(&lookup.start, Duration::ZERO)));
+        sent(feeds).pop().unwrap().0
+    });
+    (id, streams.collect())
+}
+
+#[test]
+fn large_and_resumed_feeds_have_streams_of_their_own() {
+    let feeds = &mut pooled_feeds(0);
+    let mut taken = BTreeSet::from_iter((0..1000).map(|_| open(feeds, of_first_region()).1));
+    let (slow, _, request) = open(feeds, of_first_region());
+    feeds.receive(resolved(request, 11));
+    feeds.receive(committed(request, "a", 12));
+    assert_eq!(cancelled(feeds), [request]);
+    feeds.next_changes(slow).unwrap();
+    locate(feeds, slow);
+    assert!(taken.insert(sent(feeds)[0].0));
+
+    while taken.len() < STREAMS_PER_STORE {
+        let (dropped, _) = open_large(feeds);
+        feeds.remove(dropped);
+        sent(feeds);
+        let (_, streams) = open_large(feeds);
+        assert!(streams[4..].iter().all(|stream| *stream == streams[4]) && taken.insert(streams[4]), "{streams:?}");
+    }
+    assert!(open_large(feeds).1.iter().all(|stream| taken.contains(stream)));
+}
+
+#[test]
+fn the_backlog_of_one_feed_makes_no_other_scan_again() {
+    let feeds = &mut feeds(usize::MAX);
+    let [(_, _, backlog), (healthy, _, burst), ..] = [(); 100].map(|()| {
+        let mut feed = of_first_region();
+        feed.set_buffer_limit(100_000);
+        open(feeds, feed)
+    });
+    (11..1000).for_each(|ts| feeds.receive(committed(backlog, "a", ts)));
+    (11..=110).for_each(|ts| feeds.receive(committed(burst, "a", ts)));
+    assert!(feeds.usage.buffered <= 100_000);
+    feeds.receive(resolved(burst, 200));
+    assert_eq!(keys(feeds.next_changes(healthy).unwrap()), (vec!["a".into(); 100], 200));
+}
+
+#[test]
+fn rows_count_as_progress_only_during_the_initial_scan() {
+    let feeds = &mut feeds(usize::MAX);
+    let (.., request) = open(feeds, of_first_region());
+    for stalled in [0, 1] {
+        feeds.sender.cluster().seconds.fetch_add(15, Ordering::Relaxed);
+        feeds.receive(committed(request, "a", 11));
+        assert_eq!(feeds.stalled().count(), stalled);
+        let entries = vec![Row { r#type: LogType::Initialized as i32, ..Default::default() }];
+        feeds.receive(message(request, event::Event::Entries(Entries { entries })));
+    }
 }

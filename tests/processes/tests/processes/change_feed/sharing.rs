@@ -121,7 +121,10 @@ async fn the_shared_safe_point_follows_the_oldest_feed() {
     assert_eq!(collect(), first);
     older.close().await;
     assert_eq!(collect(), second);
+    let _in_an_hour = client.changes(.., second + (3_600_000 << 18), false);
+    wait_for_subscriptions(&cluster, 2 * cluster.regions().await.len() as i64).await;
     newer.close().await;
+    assert!(collect() > second);
 
     // The store may serve a feed that GC has passed until it learns of the safe point.
     let (_too_old, third) = (client.changes(.., first, false), now(&client).await);
