@@ -6,7 +6,7 @@
 use std::fmt;
 use std::io::{self, BufWriter, Read, Write};
 
-use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
+use serde::de::{Deserializer, Error as _, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::json::below_comments;
@@ -21,8 +21,16 @@ pub fn detect(source: &Source, options: &ReadOptions) -> bool {
     named.is_none_or(|format| format == Format::Jsonl)
         && below_comments(source, options).is_ok_and(|text| {
             let head = text.bytes().map_while(io::Result::ok).filter(|byte| !byte.is_ascii_whitespace()).take(3);
-            matches!(Vec::from_iter(head)[..], [b'['] | [b'[', b']' | b'{'] | [b'[', b'{' | b'[', b'"'])
+            match Vec::from_iter(head)[..] {
+                [b'['] | [b'[', b']' | b'{'] | [b'[', b'{' | b'[', b'"'] => true,
+                [b'[', second, _] => second != b'"' && is_one_json_value(source, options),
+                _ => false,
+            }
         })
+}
+
+fn is_one_json_value(source: &Source, options: &ReadOptions) -> bool {
+    below_comments(source, options).is_ok_and(|text| serde_json::from_reader::<_, IgnoredAny>(text).is_ok())
 }
 
 /// The elements of `source` as JSON lines.

@@ -95,9 +95,7 @@ impl Layout {
         let (sample, header) = match named {
             Some((index, header)) => (samples.swap_remove(index), Some(header)),
             None => {
-                // PostgreSQL's default is the comma.
-                let index = if is_postgres_csv { 0 } else { choose_delimiter(source, &samples, notes)? };
-                let mut sample = samples.swap_remove(index);
+                let mut sample = samples.swap_remove(choose_delimiter(source, &samples, is_postgres_csv, notes)?);
                 if let Some(error) = sample.error.take() {
                     return Err(error);
                 }
@@ -360,8 +358,13 @@ fn declared_delimiter(source: &Source, options: &ReadOptions) -> Result<Option<c
 }
 
 /// The index of the sample whose delimiter splits the most rows. A tie is an error, unless the name and the rows
-/// both speak for the comma.
-fn choose_delimiter(source: &Source, samples: &[Sample], notes: &mut Vec<String>) -> Result<usize> {
+/// both speak for the comma, or the format `prefers_comma`.
+fn choose_delimiter(
+    source: &Source,
+    samples: &[Sample],
+    prefers_comma: bool,
+    notes: &mut Vec<String>,
+) -> Result<usize> {
     let most = samples.iter().map(Sample::split_rows).max().unwrap_or(0);
     // With decimal commas, a comma in the title is enough to put the comma ahead of the real delimiter.
     let is_comma_ahead = most > 2 && samples[0].split_rows() == most;
@@ -371,7 +374,8 @@ fn choose_delimiter(source: &Source, samples: &[Sample], notes: &mut Vec<String>
     match (best.next(), best.next()) {
         (Some(one), Some(other)) if most > 0 => {
             let line = samples[one].rows[0].line;
-            if Format::of(&source.name) == Some(Format::Csv) && samples[one].has_lists_after_commas() {
+            let has_lists = Format::of(&source.name) == Some(Format::Csv) && samples[one].has_lists_after_commas();
+            if has_lists || (prefers_comma && samples[one].dialect.delimiter == ',') {
                 let other = delimiter_argument(samples[other].dialect.delimiter);
                 notes.push(format!("line {line}: splitting at commas; pass --delimiter {other} to split there"));
                 return Ok(one);

@@ -51,7 +51,8 @@ fn origin_of(source: &Source, syntax: &Syntax, spelling: Spelling, header: &str)
     while let Ok(Some(row)) = rows.read() {
         let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Decoding::Escapes), lines.read()) else {
             // A cut within the last escape must not turn all others into text. The next pass reports it.
-            return if is_marked && rows.unterminated().is_some() { Origin::MarkedExport } else { Origin::Other };
+            let is_cut = rows.unterminated().is_some() && super::truncation::ends_within_escape(&row.value);
+            return if is_marked && is_cut { Origin::MarkedExport } else { Origin::Other };
         };
         length += line.len() as u64;
         let before_mark = line.strip_suffix(MARKED_LINE_END).filter(|_| spelling.format == Format::Jsonl);

@@ -7,13 +7,13 @@
 use bytes::Bytes;
 
 use super::backslashes::{has_drive, is_json};
-use super::excerpt;
 use super::layout::delimiter_argument;
 use super::options::ReadOptions;
 use super::origin::Origin;
 use super::records::{Dialect, Record};
 use super::rows::{Decoding, Syntax};
 use super::source::{Lines, Source};
+use super::{excerpt, truncation};
 use crate::error::Result;
 
 const NULL: &str = r"\N";
@@ -51,9 +51,8 @@ impl Survey {
                 break;
             }
             // A cut within the last escape must not change how the other rows are read.
-            if text.ends_with('\\') && survey.is_conclusive() && !has_drive(text) {
-                break;
-            }
+            let is_cut = truncation::ends_with_unpaired_backslash(text) && survey.is_conclusive() && !has_drive(text);
+            let text = if is_cut { &text[..text.len() - 1] } else { text };
             let (text, has_tab) = (text.trim_end_matches(['\r', '\n']), text.contains('\t'));
             if text.trim().is_empty() || (text.starts_with('#') && (!has_tab || options.comments)) {
                 continue;

@@ -69,6 +69,10 @@ impl Reading {
                 let pairs = etcd::flatten(source, options, notes, warnings)?;
                 return Ok((Some(pairs), other(None, for_pairs), Decoding::Base64));
             }
+            // The elements' file lacks the skipped lines.
+            (None, InputFormat::Jsonl) if self.is_array => {
+                other(None, ReadOptions { skip_lines: 0, ..options.clone() })
+            }
             (None, InputFormat::Jsonl) => other(None, options.clone()),
             (None, format) => other(Some(Layout::detect(source, format, options, notes)?), options.clone()),
         };

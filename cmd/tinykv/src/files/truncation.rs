@@ -4,6 +4,8 @@
 //! warning, while a cut that breaks the syntax is an error. A cut between two rows of a line-based format leaves no
 //! trace. Invariant: no other cut is silent.
 
+use kv_types::text::unescape;
+
 use super::excerpt;
 use super::spelling::readable;
 
@@ -18,4 +20,13 @@ pub fn warning(line: u64, last_key: Option<&[u8]>) -> String {
         |key| format!("check that the row with the key {} is complete and the last one", excerpt(&readable(key))),
     );
     format!("line {line}: the last line has no line end, so the input may be cut short; {check}")
+}
+
+pub fn ends_with_unpaired_backslash(text: &str) -> bool {
+    text.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
+}
+
+/// Whether `text` is the start of a field with an export's escapes.
+pub fn ends_within_escape(text: &str) -> bool {
+    ["x00", "00"].iter().any(|rest| unescape(&format!("{text}{rest}")).is_some())
 }

@@ -40,7 +40,9 @@ fn flags_apply_to_elements_and_messages_count_them() {
 
 #[test]
 fn a_malformed_array_is_refused_with_the_cause() {
-    let cases: [(&[u8], &str); 5] = [
+    let cases: [(&[u8], &str); 7] = [
+        (b"[[1,10],\n[2,20]]\n", "pair 1: `[1,10]` is not a pair"),
+        (b"[1,2]\n", "pair 1: `1` is not an object"),
         (br#"[["a","1"],7]"#, "pair 2: `7` is not an object"),
         (br#"[["a","1"]] [["b","2"]]"#, "trailing characters"),
         (br#"[["a","1"],"#, "after 1 pair; the input may be cut short"),
@@ -59,5 +61,14 @@ fn a_table_may_start_with_a_bracket() {
         [("-", "[]"), ("-", "[[a]]"), ("a.tsv", r#"[{"kvs":1}]"#), ("- --format postgres", r#"[["a"]]"#)]
     {
         assert_eq!(read(command, format!("{key}\t1\n")), [entry(key, "1")]);
+    }
+}
+
+#[test]
+fn skipped_lines_are_those_of_the_file_and_not_its_elements() {
+    let pairs = r#"[["a","1"],["b","2"]]"#;
+    let response = r#"{"header":{},"kvs":[{"key":"YQ==","value":"MQ=="},{"key":"Yg==","value":"Mg=="}]}"#;
+    for content in [pairs, response] {
+        assert_eq!(read("- --skip-lines 1", format!("title\n{content}\n")), [entry("a", "1"), entry("b", "2")]);
     }
 }

@@ -123,3 +123,14 @@ fn empty_input_is_an_error_only_where_no_correct_dump_is_empty() {
         assert!(plan("- --format etcd", content).unwrap().warnings.is_empty());
     }
 }
+
+#[test]
+fn a_complete_last_row_without_a_line_end_still_shows_that_backslashes_are_text() {
+    for (content, value) in [
+        ("a\tone\\ntwo\nb\tsrc\\\\main\nc\t\\d+\\\\", r"\d+\\"),
+        ("a\tone\\ntwo\nb\tsrc\\\\main\nc\t\\d+\\", r"\d+\"),
+        ("key,\"value\"\na,1\nc,C:\\Users", r"C:\Users"),
+    ] {
+        assert_eq!(read("-", content).pop(), Some(entry("c", value)));
+    }
+}

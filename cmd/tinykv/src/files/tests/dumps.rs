@@ -177,3 +177,13 @@ fn an_etcd_response_with_only_a_count_names_both_causes() {
     assert!(warning.contains("revision filter") && warning.contains("--count-only"), "{warning}");
     assert_eq!(plan.summary.pairs, 4);
 }
+
+#[test]
+fn the_delimiter_of_postgres_csv_is_detected_and_a_tie_is_noted() {
+    let command = "- --format postgres-csv";
+    assert_eq!(read(command, "a;1,5\nb;2\n"), [entry("a", "1,5"), entry("b", "2")]);
+    assert_eq!(
+        read_with_note(command, "a,1;5\nb,2;5\n", "splitting at commas"),
+        [entry("a", "1;5"), entry("b", "2;5")]
+    );
+}
