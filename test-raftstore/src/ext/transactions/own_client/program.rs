@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
-use client_core::txn::Mode;
+use client_core::txn::{Attempts, Mode};
 use client_core::{Error, Pair, Snapshot, Transaction};
 use futures_util::{TryStreamExt, future::join_all};
 use send_wrapper::SendWrapper;
@@ -40,8 +40,15 @@ pub(crate) async fn begin(process: &mut Process) -> Result<Transaction<World>, E
 }
 
 pub(crate) async fn begin_in(process: &Process, mode: Mode) -> Result<Transaction<World>, Error> {
+    record_begin(process, process.transactions().begin(mode)).await
+}
+
+async fn record_begin(
+    process: &Process,
+    begin: impl Future<Output = Result<Transaction<World>, Error>>,
+) -> Result<Transaction<World>, Error> {
     let began = process.desk.history().stamp();
-    let txn = process.transactions().begin(mode).await?;
+    let txn = begin.await?;
     process.desk.history().begin(Record {
         client: process.client,
         start_ts: txn.start_ts(),
@@ -83,8 +90,13 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
         3..18 => return run_retried(process, keys, Calls::Random).await,
         _ => {}
     }
-    let Ok(mut txn) = begin(process).await else { return };
-    let mut model = Model::new(process, keys, txn.start_ts());
+    let (is_strict, mode) = (process.client.is_multiple_of(2), draw_mode(&mut process.rng));
+    let txn = match is_strict {
+        true => record_begin(process, Attempts::new(process.transactions(), mode).begin_strict()).await,
+        false => begin_in(process, mode).await,
+    };
+    let Ok(mut txn) = txn else { return };
+    let mut model = Model { is_strict, ..Model::new(process, keys, txn.start_ts()) };
     model.make_calls(&mut txn).await;
     match model.process.rng.below(100) {
         0..85 => {
@@ -127,6 +139,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
     };
     let (client, desk) = (process.transactions(), process.desk.clone());
     let (began, last) = (desk.history().stamp(), std::cell::Cell::new(None));
+    let overwritten = std::rc::Rc::new(std::cell::Cell::new(Vec::new()));
     // The work of `transact` may borrow only the transaction, so it gets a handle of its own.
     let mut prepare = |txn: &Transaction<World>| {
         let start_ts = txn.start_ts();
@@ -134,11 +147,11 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
             record_failure(&desk, &mut desk.history(), previous);
         }
         desk.history().begin(Record { client: process.client, start_ts, began, ..Record::default() });
-        (process.fork(), keys.to_vec())
+        (process.fork(), keys.to_vec(), overwritten.clone())
     };
     let done = client
         .transact(mode, |txn| {
-            let (mut process, keys) = prepare(txn);
+            let (mut process, keys, overwritten) = prepare(txn);
             Box::pin(SendWrapper::new(async move {
                 let start_ts = txn.start_ts();
                 let mut model = Model::new(&mut process, &keys, start_ts);
@@ -146,6 +159,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
                     Calls::Random => model.make_calls(txn).await,
                     Calls::ReadAndWrite => model.read_and_write(txn).await?,
                 }
+                overwritten.set(model.overwritten);
                 process.desk.history().of(start_ts).primary = txn.primary();
                 Ok(())
             }))
@@ -159,6 +173,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
         Ok(()) => {
             let now = history.stamp();
             history.of(start_ts).acknowledged = Some(now);
+            history.of(start_ts).reads.extend(overwritten.take());
         }
         Err(Error::Undetermined(_)) => {}
         Err(_) => record_failure(&process.desk, &mut history, start_ts),
@@ -178,13 +193,26 @@ struct Model<'a> {
     read_at_start: Values,
     /// Those that were then overwritten. If the commit succeeds, each was still current when its key was locked.
     overwritten: Vec<Read>,
+    /// As in `Database`, a later `lock` or `insert` does not exempt a read from that.
+    is_strict: bool,
     values_written: u64,
 }
 
 impl<'a> Model<'a> {
     fn new(process: &'a mut Process, keys: &'a [Bytes], start_ts: u64) -> Self {
         let (written, locked, must_be_new, read_at_start, overwritten, values_written) = Default::default();
-        Self { process, keys, start_ts, written, locked, must_be_new, read_at_start, overwritten, values_written }
+        Self {
+            process,
+            keys,
+            start_ts,
+            written,
+            locked,
+            must_be_new,
+            read_at_start,
+            overwritten,
+            is_strict: false,
+            values_written,
+        }
     }
 
     async fn make_calls(&mut self, txn: &mut Transaction<World>) {
@@ -285,7 +313,9 @@ impl<'a> Model<'a> {
     async fn lock(&mut self, txn: &mut Transaction<World>, wanted: Vec<Bytes>) {
         let Some(found) = self.counted("lock", txn.lock(wanted.clone()).await) else { return };
         for key in wanted {
-            self.read_at_start.remove(&key);
+            if !self.is_strict {
+                self.read_at_start.remove(&key);
+            }
             let value = found.get(&key).cloned();
             if let Some(promised) = self.written.get(&key).or(self.locked.get(&key)) {
                 require!(
@@ -395,7 +425,9 @@ impl<'a> Model<'a> {
 
     fn wrote(&mut self, txn: &Transaction<World>, key: Bytes, value: Option<Bytes>) {
         let ts = self.hold(txn, &key);
-        if let Some(value) = self.read_at_start.remove(&key).filter(|_| !self.must_be_new.contains(&key)) {
+        if let Some(value) =
+            self.read_at_start.remove(&key).filter(|_| self.is_strict || !self.must_be_new.contains(&key))
+        {
             self.overwritten.push(Read { key: key.clone(), value, ts });
         }
         let mut history = self.process.desk.history();
