@@ -7,7 +7,6 @@
 #   SCHEDULERS_AT   the addresses of three schedulers, separated by commas
 #   CLUSTER         scripts/cluster.sh, which kills and restarts members
 #   STORE_PORT      the port of the first of three stores
-#   TINYKV_CTL      the path of tinykv-ctl
 #   DATA            the cluster's directory; logs go into DATA/logs
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -28,7 +27,6 @@ done
 
 bash scripts/setup.sh cluster
 bash scripts/build.sh
-TINYKV_CTL=$(programs_folder)/tinykv-ctl
 mkdir -p "$RUNS"
 failed=()
 for name in "$@"; do
@@ -36,14 +34,16 @@ for name in "$@"; do
   PD_PORT=$((STORE_PORT + 30))
   SCHEDULERS_AT=127.0.0.1:$PD_PORT,127.0.0.1:$((PD_PORT + 1)),127.0.0.1:$((PD_PORT + 2))
   DATA=$(mktemp -d "$RUNS/$name.XXXXXX")
-  export STORE_PORT PD_PORT SCHEDULERS_AT DATA TINYKV_CTL
+  export STORE_PORT PD_PORT SCHEDULERS_AT DATA
   say "testing $name"
   trap '"$CLUSTER" stop' EXIT
   "$CLUSTER" start >"$DATA/start.log" || die "the cluster failed to start; see $DATA/start.log"
   status=0
   bash "tests/applications/$name/run.sh" || status=$?
-  trap - EXIT
+  # A test that fails may leave a kill or a restart running.
+  flock --timeout 70 "$DATA/lock" true
   "$CLUSTER" stop >/dev/null
+  trap - EXIT
   if ((status == 0)); then
     say "$name passed"
     rm -rf "$DATA"

@@ -46,6 +46,7 @@ func main() {
 	for range kills {
 		work.awaitJobs(jobsPerPhase)
 		leader := stores.leaderOf(work.jobs)
+		work.kills.Add(1)
 		control("kill", leader)
 		report.Printf("killed the leader, %s, after %d jobs", leader, work.finished.Load())
 		work.awaitJobs(jobsPerPhase)

@@ -13,11 +13,7 @@ import (
 	"github.com/juicedata/juicefs/pkg/meta"
 )
 
-const (
-	xattrName = "user.job"
-	// A kill interrupts one call of each client.
-	maxUndetermined = kills * clients
-)
+const xattrName = "user.job"
 
 // In a workload, all clients compete for each job by creating /jobs/N. The winner writes a file in that directory, and
 // moves it to /done/N.
@@ -25,6 +21,7 @@ type workload struct {
 	jobs, done   meta.Ino
 	finished     atomic.Int64
 	undetermined atomic.Int64
+	kills        atomic.Int64
 	stopped      atomic.Bool
 
 	mutex        sync.Mutex
@@ -120,8 +117,9 @@ func (w *workload) runJob(fs meta.Meta, job int, directory meta.Ino) {
 func (w *workload) determine(call func() syscall.Errno) (status syscall.Errno, repeated bool) {
 	for status = call(); status == syscall.EIO; status = call() {
 		repeated = true
-		if w.undetermined.Add(1) > maxUndetermined {
-			report.Fatalf("more than %d calls failed with EIO; see juicefs.log", maxUndetermined)
+		// A kill interrupts one call of each client.
+		if limit := w.kills.Load() * clients; w.undetermined.Add(1) > limit {
+			report.Fatalf("more than %d calls failed with EIO; see juicefs.log", limit)
 		}
 	}
 	return status, repeated

@@ -38,14 +38,20 @@ class Workload:
         self.failures: list[StatusError] = []
         self.list_rounds = 0
 
+    def succeeds(self, step: Callable[[], None]) -> bool:
+        try:
+            step()
+        except StatusError as error:
+            # The API server throttles requests while it fills its cache.
+            if error.status < HTTPStatus.INTERNAL_SERVER_ERROR and error.status != HTTPStatus.TOO_MANY_REQUESTS:
+                raise
+            self.failures.append(error)
+            return False
+        return True
+
     def repeat(self, step: Callable[[], None]) -> None:
         while not self.stop.is_set():
-            try:
-                step()
-            except StatusError as error:
-                if error.status < HTTPStatus.INTERNAL_SERVER_ERROR:
-                    raise
-                self.failures.append(error)
+            self.succeeds(step)
 
     def create(self, name: str = "") -> None:
         name = name or uuid.uuid4().hex
@@ -106,7 +112,7 @@ def leader_name(schedulers: list[str]) -> str:
 
 def check(load: Workload, pool: ThreadPoolExecutor, schedulers: list[str]) -> None:
     start, _ = version_of(load.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": "test"}}))
-    load.check_lists()
+    wait_until("the first lists succeed", lambda: load.succeeds(load.check_lists))
     watch = pool.submit(load.watch, start)
     workers = [pool.submit(load.repeat, load.create) for _ in range(WRITERS)]
     workers.append(pool.submit(load.repeat, load.check_lists))
