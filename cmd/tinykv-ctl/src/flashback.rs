@@ -1,22 +1,24 @@
 //! `tinykv-ctl txn flashback`.
 //!
-//! Invariant: it asks only if all three standard streams are terminals, so a script that redirects one never waits.
+//! Invariant: it asks only if it was typed, so a script never waits, even one that runs at a terminal.
 
 use std::io::{IsTerminal, stderr, stdin, stdout};
+use std::time::Duration;
 
 use clap::Args;
-use program::time::{OLDEST_TIMESTAMP, dated};
+use program::time::{Moment, OLDEST_TIMESTAMP, dated};
+use rustix::process::{getpgrp, getpid, getsid};
 use server::ctl::{Ctl, Error, Result};
 
 use crate::key_range::KeyRange;
 
 #[derive(Args, Clone, Debug)]
 pub struct Flashback {
-    /// A timestamp, as `txn put` and `txn mvcc` print them, or an age such as 10m.
+    /// A timestamp, as `txn put` and `txn mvcc` print them, an age such as 10m, or a UTC time.
     to: String,
     #[command(flatten)]
     keys: KeyRange,
-    /// Revert all keys without asking. The command asks only at a terminal.
+    /// Revert all keys without asking. The command never asks in a script.
     #[arg(long)]
     yes: bool,
 }
@@ -31,8 +33,7 @@ impl Flashback {
         // Before the question, so that a slow reply does not move an age past the mistake.
         let version = self.version(ctl).await?;
         let (start, end) = self.keys.bounds()?;
-        let is_interactive = stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
-        if start.is_empty() && end.is_empty() && is_interactive && !self.yes {
+        if start.is_empty() && end.is_empty() && was_typed() && !self.yes {
             confirm(version, keyspace)?;
         }
         ctl.txn_flashback(version, start, end).await
@@ -40,6 +41,10 @@ impl Flashback {
 
     async fn version(&self, ctl: &Ctl) -> Result<u64> {
         let to = &self.to;
+        if let Ok(time @ Moment::At(_)) = to.parse() {
+            // The flashback checks the safe point itself.
+            return time.read_timestamp(ctl.ago(Duration::ZERO).await?, 0).map_err(Error::Setting);
+        }
         match (to.parse::<u64>(), program::parse_duration(to)) {
             (Ok(..OLDEST_TIMESTAMP), _) => {
                 Err(Error::Setting(format!("{to} is too small for a timestamp; add a unit, as in {to}m")))
@@ -49,6 +54,13 @@ impl Flashback {
             (_, Err(error)) => Err(Error::Setting(format!("neither a timestamp nor a duration: {error}"))),
         }
     }
+}
+
+/// An interactive shell makes each command the leader of a process group. A script does not, and `ssh -t` makes it a
+/// session leader too.
+fn was_typed() -> bool {
+    let is_terminal = stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
+    is_terminal && getpgrp() == getpid() && getsid(None).is_ok_and(|session| session != getpid())
 }
 
 fn confirm(version: u64, keyspace: Option<&str>) -> Result<()> {

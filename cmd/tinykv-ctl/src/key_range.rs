@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use clap::Args;
-use program::end_of_prefix;
 use server::ctl::{Result, unescape};
 
 #[derive(Args, Clone, Debug)]
@@ -25,8 +24,7 @@ impl KeyRange {
         if prefix.contains('*') {
             eprintln!("hint: * is an ordinary character, not a wildcard; --prefix needs none");
         }
-        let start = unescape(prefix)?;
-        let end = end_of_prefix(&start).unwrap_or_default();
+        let client::KeyRange { start, end } = client::KeyRange::prefix(unescape(prefix)?);
         Ok((start, end))
     }
 

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Client, Mode, Pair, Snapshot, Transaction};
+use client::{CallError, Client, KeyRange, Mode, Pair, Snapshot, Transaction};
 use futures_util::{Stream, StreamExt, TryStreamExt};
-pub use program::end_of_prefix;
 
 use crate::error::{Error, Result};
 use crate::outcome::Outcome;
@@ -190,6 +189,11 @@ impl Scan {
         }
         Ok(Outcome::Pairs(pairs, has_more))
     }
+}
+
+/// The first key after all keys with this prefix, if there is one.
+pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
+    Some(KeyRange::prefix(prefix).end).filter(|end| !end.is_empty())
 }
 
 impl Operation {

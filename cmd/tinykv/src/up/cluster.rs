@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 
 /// After this time, a start that has not finished prints where the logs are.
 const SLOW_START: Duration = Duration::from_secs(15);
-const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+pub const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Programs {
     scheduler: PathBuf,
@@ -75,7 +75,7 @@ impl<'a> Cluster<'a> {
         let ports = layout.stores[index];
         let [grpc, status, scheduler] = [ports.grpc, ports.status, layout.port].map(address);
         let flags = ["--addr", &grpc, "--status-addr", &status, "--scheduler", &scheduler];
-        Member::start(&self.directory.store_name(index), &self.programs.store, &flags, self.directory.path())
+        Member::start(&format!("store-{}", index + 1), &self.programs.store, &flags, self.directory.path())
     }
 
     /// Waits for a step of the start, unless a member exits first.

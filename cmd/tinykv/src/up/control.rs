@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
+use super::cluster::RESTART_TIMEOUT;
 use super::directory::Directory;
 use super::report::Report;
 use crate::error::{Error, Result};
@@ -58,9 +59,10 @@ impl Drop for Control<'_> {
 pub struct Caller(UnixStream);
 
 impl Caller {
-    /// The store to restart; `None` if the caller does not name one.
+    /// The store to restart; `None` if the caller names none, or has left while it waited for its turn.
     pub async fn store_id(&mut self) -> Option<u64> {
-        tokio::time::timeout(REQUEST_TIMEOUT, self.0.read_u64()).await.ok()?.ok()
+        let id = tokio::time::timeout(REQUEST_TIMEOUT, self.0.read_u64()).await.ok()?.ok()?;
+        self.0.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock).then_some(id)
     }
 
     pub async fn respond(mut self, response: &Response) {
@@ -79,10 +81,14 @@ pub async fn restart_store(directory: &Path, id: u64) -> Result<Report> {
         io::Result::Ok(serde_json::from_slice::<Response>(&bytes)?)
     };
     let name = directory.display();
-    let response = exchange.await.map_err(|source| match source.kind() {
-        ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
-            Error::Usage(format!("no `tinykv up` runs in {name}; start it, or pass its --data-dir"))
-        }
+    // Another restart may be ahead of this one.
+    let Ok(response) = tokio::time::timeout(2 * RESTART_TIMEOUT, exchange).await else {
+        return Err(Error::Usage(format!("the `tinykv up` in {name} does not respond; see its output")));
+    };
+    let response = response.map_err(|source| match source.kind() {
+        ErrorKind::NotFound | ErrorKind::ConnectionRefused => Error::Usage(format!(
+            "no `tinykv up` runs in {name}, or it is not ready yet; start it, or pass its --data-dir"
+        )),
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
             Error::Usage(format!("the `tinykv up` in {name} has stopped during the restart; see its output"))
         }

@@ -94,17 +94,6 @@ impl Directory {
     pub fn has_predictable_id(&self, index: usize) -> bool {
         self.is_new && index < self.replicas()
     }
-
-    /// The name of a store's directory and log. A new one has a number only if that will be the store's id.
-    pub fn store_name(&self, index: usize) -> String {
-        let numbered = format!("store-{}", index + 1);
-        match ('a'..='z').nth(index) {
-            Some(letter) if !self.has_predictable_id(index) && !self.path.join(&numbered).exists() => {
-                format!("store-{letter}")
-            }
-            _ => numbered,
-        }
-    }
 }
 
 impl Layout {

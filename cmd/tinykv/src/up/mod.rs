@@ -95,16 +95,16 @@ impl Up {
 
     /// Returns only with an error.
     async fn serve(&self, directory: &Directory, cluster: &mut Cluster<'_>) -> Result<()> {
-        let control = Control::listen(directory);
         let client = cluster.start().await?;
-        if self.json {
+        let report = if self.json {
             cluster.catch_up().await?;
-            print(cluster.report().to_json())?;
+            cluster.report().to_json()
         } else {
-            let replicas = client.scheduler().get_cluster_config().await?.max_peer_count;
-            print(cluster.report().summary(directory, replicas))?;
-        }
+            cluster.report().summary(directory, client.scheduler().get_cluster_config().await?.max_peer_count)
+        };
         drop(client);
+        let control = Control::listen(directory);
+        print(report)?;
         cluster.supervise(&control, !self.json).await
     }
 }

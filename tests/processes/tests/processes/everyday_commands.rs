@@ -41,6 +41,8 @@ async fn both_tools_take_addresses_and_certificates_from_the_environment() {
         if put.code == Some(0) { Ok(()) } else { Err(put.errors) }
     })
     .await;
+    let db = client::Database::connect_tls(&cluster.scheduler, &certificate(&cluster.certificates, "client")).await;
+    assert_eq!(db.unwrap().snapshot().await.unwrap().get("k").await.unwrap().unwrap(), "v");
     let closed = ports::free_address();
     for (name, get) in [("tinykv", "get k"), ("tinykv-ctl", "txn get k")] {
         assert_eq!(finish(&mut tool(name, "client", get)).output(), "v\n");

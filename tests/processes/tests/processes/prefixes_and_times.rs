@@ -162,7 +162,7 @@ async fn only_a_terminal_shows_the_time_of_each_timestamp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flashback_asks_only_for_all_keys_at_a_terminal() {
+async fn a_flashback_asks_only_for_all_keys_and_never_in_a_script() {
     let tools = Tools::start().await;
     let before = tools.put("k old");
     for (rest, typed, asks, value) in [
@@ -177,8 +177,15 @@ async fn a_flashback_asks_only_for_all_keys_at_a_terminal() {
         ("2>/dev/null", "", false, "old\n"),
     ] {
         tools.put("k new");
-        let Run { code, output, .. } = tools.at_terminal(&format!("ctl txn flashback {before} {rest}"), typed);
+        let Run { code, output, .. } = tools.at_terminal(&format!("set -m; ctl txn flashback {before} {rest}"), typed);
         assert_eq!(output.contains("Revert all transactional keys"), asks, "{rest} {typed}: {output}");
         assert_eq!((code, &*tools.kv("get k").output()), (Some((value == "new\n").into()), value), "{rest}: {output}");
+    }
+    let shown = tools.at_terminal("ctl txn put k old", "").output();
+    let time = shown.split(['(', ')']).nth(1).expect("the commit's time").to_owned();
+    for (script, to) in [("ctl", before.to_string()), (r#"exec "$CTL""#, time)] {
+        tools.put("k new");
+        tools.at_terminal(&format!("{script} txn flashback {to}"), "").output();
+        assert_eq!(tools.kv("get k").output(), "old\n");
     }
 }

@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -114,7 +115,7 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
     assert_eq!(tinykv(&scheduler, &["get", "hello"], "").output(), "world\n");
     let client = clients::own(vec![scheduler.clone()]).await;
     assert_eq!(client.scheduler().get_cluster_config().await.unwrap().max_peer_count, 2);
-    assert!(data.join("store-b").exists(), "an added store's id is not its position: {}", up.output());
+    assert!(data.join("store-2").exists(), "{}", up.output());
     up.process.kill();
     wait_true("the members to stop without their parent", TIMEOUT, || !up.members().into_iter().any(is_running)).await;
     Up::spawn(&program("tinykv"), &data, &["--stores", "1"]).assert_fails_with("on 2 stores").await;
@@ -162,7 +163,7 @@ async fn a_script_finds_kills_and_restarts_stores() {
     let mut up = Up::spawn(&program("tinykv"), &data, &["--port", "0", "--stores", "4", "--json"]);
     let first = up.report().await;
     let scheduler = first["scheduler"].as_str().unwrap();
-    for (index, name) in ["store-1", "store-2", "store-3", "store-d"].into_iter().enumerate() {
+    for (index, name) in ["store-1", "store-2", "store-3", "store-4"].into_iter().enumerate() {
         let store = &first["stores"][index];
         assert_eq!(store["data_dir"], data.join(name).to_str().unwrap());
         let kind = fs::read_to_string(data.join(name).join("KIND")).unwrap();
@@ -218,7 +219,13 @@ async fn clusters_that_want_the_same_ports_start_together_and_spare_those_of_a_k
     let (late, _) = spawn("late", &[]);
     late.wait_for("The cluster is ready").await;
     for (number, (mut up, data)) in clusters.into_iter().enumerate() {
-        restart_store(&data, 1).output();
+        let restarted: Value = serde_json::from_str(&restart_store(&data, 1).output()).unwrap();
+        // A request whose caller has left kills no store.
+        up.process.signal(Signal::STOP);
+        UnixStream::connect(data.join(".up.sock")).unwrap().write_all(&1_u64.to_be_bytes()).unwrap();
+        up.process.signal(Signal::CONT);
+        restart_store(&data, 999).assert_fails_with("use one of");
+        assert!(is_running(store_pid(&restarted, 0)));
         let owner = tinykv(up.report().await["scheduler"].as_str().unwrap(), &["get", "owner"], "").output();
         assert_eq!(owner, format!("{number}\n"));
         assert!(up.process.terminate(TIMEOUT).await.success(), "{}", up.output());
