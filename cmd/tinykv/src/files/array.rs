@@ -23,14 +23,15 @@ pub fn detect(source: &Source, options: &ReadOptions) -> bool {
             let head = text.bytes().map_while(io::Result::ok).filter(|byte| !byte.is_ascii_whitespace()).take(3);
             match Vec::from_iter(head)[..] {
                 [b'['] | [b'[', b']' | b'{'] | [b'[', b'{' | b'[', b'"'] => true,
-                [b'[', second, _] => second != b'"' && is_one_json_value(source, options),
+                [b'[', second, _] => second != b'"' && is_one_json_value(source, options, second == b'['),
                 _ => false,
             }
         })
 }
 
-fn is_one_json_value(source: &Source, options: &ReadOptions) -> bool {
-    below_comments(source, options).is_ok_and(|text| serde_json::from_reader::<_, IgnoredAny>(text).is_ok())
+fn is_one_json_value(source: &Source, options: &ReadOptions, may_be_cut: bool) -> bool {
+    let parsed = below_comments(source, options).map(serde_json::from_reader::<_, IgnoredAny>);
+    parsed.is_ok_and(|value| value.err().is_none_or(|error| may_be_cut && error.is_eof()))
 }
 
 /// The elements of `source` as JSON lines.

@@ -345,6 +345,12 @@ impl Sample {
         self.dialect.delimiter == ',' && self.rows.iter().all(is_pair)
     }
 
+    /// Whether all rows split, and one has a plain key and a quoted value that spans lines.
+    fn has_multiline_values(&self) -> bool {
+        let is_one = |row: &Record| row.multiline_column() > Some(0) && !row.fields[0].contains(DELIMITERS);
+        self.split_rows() == self.rows.len() && self.rows.iter().any(is_one)
+    }
+
     fn split_rows(&self) -> usize {
         self.rows.iter().filter(|row| row.fields.len() > 1).count()
     }
@@ -365,6 +371,10 @@ fn choose_delimiter(
     prefers_comma: bool,
     notes: &mut Vec<String>,
 ) -> Result<usize> {
+    // Another delimiter would count the lines of those values as rows.
+    if let Some(index) = samples.iter().position(Sample::has_multiline_values) {
+        return Ok(index);
+    }
     let most = samples.iter().map(Sample::split_rows).max().unwrap_or(0);
     // With decimal commas, a comma in the title is enough to put the comma ahead of the real delimiter.
     let is_comma_ahead = most > 2 && samples[0].split_rows() == most;

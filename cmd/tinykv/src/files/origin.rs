@@ -51,7 +51,7 @@ fn origin_of(source: &Source, syntax: &Syntax, spelling: Spelling, header: &str)
     while let Ok(Some(row)) = rows.read() {
         let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Decoding::Escapes), lines.read()) else {
             // A cut within the last escape must not turn all others into text. The next pass reports it.
-            let is_cut = rows.unterminated().is_some() && super::truncation::ends_within_escape(&row.value);
+            let is_cut = rows.unterminated().is_some() && super::truncation::ends_within_escape(&row.key, &row.value);
             return if is_marked && is_cut { Origin::MarkedExport } else { Origin::Other };
         };
         length += line.len() as u64;

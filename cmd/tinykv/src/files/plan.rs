@@ -111,7 +111,7 @@ impl Plan {
     }
 
     /// Notes the first row of each kind that is valid, but perhaps not what its author meant.
-    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, bytea, .. }: &mut Remarks) {
+    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, null, bytea, .. }: &mut Remarks) {
         let (line, is_table) = (row.line, self.syntax.layout.is_some());
         if let (None, Some(field)) = (&unquoted, &row.unquoted_field) {
             *unquoted = Some(format!("line {line}: removing the quotes of {field}; --no-quotes keeps them as text"));
@@ -120,6 +120,10 @@ impl Plan {
             let remedy = "if they are CSV quoting, pass --format postgres-csv --delimiter tab";
             let text = row.texts().find(|text| postgres::is_quoted(text)).map(excerpt);
             *unquoted = text.map(|text| format!("line {line}: keeping the quotes of {text}; {remedy}"));
+        }
+        if null.is_none() && row.value == postgres::NULL {
+            *null = postgres::text_remedy(&self.syntax)
+                .map(|remedy| format!("line {line}: keeping {} as text; {remedy}", excerpt(&row.value)));
         }
         if bytea.is_none() && !self.syntax.options.no_bytea {
             let kept = row.texts().enumerate().find(|(column, text)| self.decoding.keeps_bytea(text, *column));

@@ -16,7 +16,7 @@ use super::source::{Lines, Source};
 use super::{excerpt, truncation};
 use crate::error::Result;
 
-const NULL: &str = r"\N";
+pub const NULL: &str = r"\N";
 pub const REMEDY: &str = r"pass --format postgres if PostgreSQL's \copy wrote the file";
 const TEXT_BYTEA: &str = r"\\x";
 const CSV_BYTEA: &str = r"\x";
@@ -155,6 +155,14 @@ pub fn is_null(record: &Record, column: usize, dialect: Dialect) -> bool {
         (true, true) => record.is_omitted(column),
         (true, false) => record.fields.get(column).is_some_and(|field| field == NULL),
     }
+}
+
+/// How to read a plain table as PostgreSQL's text, if its delimiter has kept that from being detected.
+pub fn text_remedy(syntax: &Syntax) -> Option<String> {
+    let Dialect { delimiter, is_postgres, .. } = syntax.layout.as_ref()?.dialect;
+    (delimiter != '\t' && !is_postgres).then(|| {
+        format!("if it is PostgreSQL's NULL, pass --format postgres --delimiter {}", delimiter_argument(delimiter))
+    })
 }
 
 /// How to read a plain table as PostgreSQL's CSV, if it could be that.

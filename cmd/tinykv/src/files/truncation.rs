@@ -26,7 +26,8 @@ pub fn ends_with_unpaired_backslash(text: &str) -> bool {
     text.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// Whether `text` is the start of a field with an export's escapes.
-pub fn ends_within_escape(text: &str) -> bool {
-    ["x00", "00"].iter().any(|rest| unescape(&format!("{text}{rest}")).is_some())
+/// Whether a row with an export's escapes is valid, except that its last escape is incomplete.
+pub fn ends_within_escape(key: &str, value: &str) -> bool {
+    let is_valid_with = |rest: &str| unescape(&format!("{value}{rest}")).is_some();
+    unescape(key).is_some() && !is_valid_with("") && (is_valid_with("x00") || is_valid_with("00"))
 }

@@ -40,7 +40,8 @@ fn flags_apply_to_elements_and_messages_count_them() {
 
 #[test]
 fn a_malformed_array_is_refused_with_the_cause() {
-    let cases: [(&[u8], &str); 7] = [
+    let cases: [(&[u8], &str); 8] = [
+        (b"[[1,10],\n[2,20],\n", "cut short"),
         (b"[[1,10],\n[2,20]]\n", "pair 1: `[1,10]` is not a pair"),
         (b"[1,2]\n", "pair 1: `1` is not an object"),
         (br#"[["a","1"],7]"#, "pair 2: `7` is not an object"),

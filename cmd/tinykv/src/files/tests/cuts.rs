@@ -133,4 +133,5 @@ fn a_complete_last_row_without_a_line_end_still_shows_that_backslashes_are_text(
     ] {
         assert_eq!(read("-", content).pop(), Some(entry("c", value)));
     }
+    assert_eq!(read("-", "key,\"value\"\na,1\nc\\Users,v").pop(), Some(entry(r"c\Users", "v")));
 }

@@ -187,3 +187,23 @@ fn the_delimiter_of_postgres_csv_is_detected_and_a_tie_is_noted() {
         [entry("a", "1;5"), entry("b", "2;5")]
     );
 }
+
+#[test]
+fn the_lines_of_a_quoted_value_do_not_choose_the_delimiter() {
+    for command in ["-", "- --format postgres-csv"] {
+        assert_refused(command, "1,\"a;1\nb;2\nc;3\"\n2,\"d;4\ne;5\n", 4, &["cut short"]);
+        assert_eq!(read(command, "u|1,\"a;1\nb;2\nc;3\"\nu2,\"d;4\ne;5\"\n").len(), 2);
+        for value in ["name|qty\nbolt|4", "a;\nb;\nc;\nd"] {
+            assert_eq!(
+                read(command, format!("1,\"{value}\"\n2,\"{value}\"\n")),
+                [entry("1", value), entry("2", value)]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_null_of_postgres_text_with_another_delimiter_is_noted() {
+    read_with_note("-", "a;1\nb;\\N\n", "--format postgres --delimiter ';'");
+    assert_eq!(read("- --format postgres --delimiter ; --nulls skip", "a;1\nb;\\N\n"), [entry("a", "1")]);
+}
