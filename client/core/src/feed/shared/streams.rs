@@ -63,8 +63,8 @@ pub(super) struct Route {
 pub(super) struct Streams {
     /// By store and slot.
     open: BTreeMap<(u64, Slot), Stream>,
-    /// Where each feed's new subscriptions go.
-    slots: BTreeMap<FeedId, Slot>,
+    /// A feed that has become heavy keeps its light slot, where its first subscriptions may remain.
+    slots: BTreeMap<(FeedId, Pool), Slot>,
     feeds_in_slot: BTreeMap<Slot, usize>,
     pub(super) always_shares: bool,
     /// By request id.
@@ -82,21 +82,20 @@ impl Streams {
 
     /// The feed's slot in `pool`: its previous one, or else the one with the fewest feeds.
     fn assign(&mut self, feed: FeedId, pool: Pool) -> Slot {
-        if let Some(slot) = self.slots.get(&feed).filter(|slot| slot.0 == pool) {
+        if let Some(slot) = self.slots.get(&(feed, pool)) {
             return *slot;
         }
-        self.release(feed);
         let slots = (0..if self.always_shares { 1 } else { STREAMS_PER_POOL }).map(|number| (pool, number));
         let slot = slots.min_by_key(|slot| self.feeds_in_slot.get(slot).unwrap_or(&0));
         let slot = slot.expect("invariant: a pool has a slot");
         *self.feeds_in_slot.entry(slot).or_default() += 1;
-        self.slots.insert(feed, slot);
+        self.slots.insert((feed, pool), slot);
         slot
     }
 
-    /// Frees the feed's slot for another.
+    /// Frees the feed's slots for others.
     pub(super) fn release(&mut self, feed: FeedId) {
-        if let Some(slot) = self.slots.remove(&feed) {
+        for slot in [Pool::Light, Pool::Heavy].into_iter().filter_map(|pool| self.slots.remove(&(feed, pool))) {
             self.feeds_in_slot.entry(slot).and_modify(|count| *count -= 1);
         }
     }

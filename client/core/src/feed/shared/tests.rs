@@ -298,3 +298,12 @@ fn rows_count_as_progress_only_during_the_initial_scan() {
         feeds.receive(message(request, event::Event::Entries(Entries { entries })));
     }
 }
+
+#[test]
+fn a_few_feeds_share_no_stream() {
+    let (feeds, mut taken) = (&mut pooled_feeds(0), BTreeSet::new());
+    for _ in 0..6 {
+        assert!(BTreeSet::from_iter(open_large(feeds).1).into_iter().all(|stream| taken.insert(stream)));
+        assert!(taken.insert(open(feeds, of_first_region()).1));
+    }
+}
