@@ -153,7 +153,7 @@ impl Faulty {
         works(&leader) && 2 * voters().filter(works).count() > counted
     }
 
-    fn report(&mut self, store_id: u64) {
+    pub fn report(&mut self, store_id: u64) {
         if self.has(store_id, Fault::Outdated) {
             return;
         }

@@ -123,6 +123,8 @@ fn lasting_lag_is_a_problem_and_delays_readiness() {
     assert_eq!(world.problem(Kind::StoreLagging).unwrap().subject, Subject::Store(3));
     assert_eq!(world.problem(Kind::RegionAtRisk).unwrap().regions(), [1]);
     world.faults.clear();
+    (1..=3).for_each(|store| world.report(store));
+    assert_eq!(world.problem(Kind::RegionAtRisk), None, "the risk ends with the report, not with the next tick");
     world.run(1);
     assert!(world.park.cluster.problems().is_empty() && is_ready(&world, 3));
 }

@@ -74,6 +74,11 @@ impl<E: Engine> Cluster<E> {
                 lagging.entry(store_id).or_default().push(region.id());
             }
         }
+        // A report since the last tick may have ended the risk, which would then have no cause to name.
+        at_risk.retain(|region| match self.evidence(region) {
+            Some(report @ Evidence::Report(_)) => redundancy.is_at_risk(report, region),
+            _ => true,
+        });
         let mut problems = Vec::from_iter(lagging.into_iter().map(|(store_id, ids)| lag_problem(store_id, &ids)));
         if let Some(first) = at_risk.first().filter(|_| view.replicas >= REDUNDANT_REPLICAS) {
             let ids = Vec::from_iter(at_risk.iter().map(|region| region.id()));
