@@ -19,7 +19,7 @@ async fn counter(txn: &mut Txn, key: &str) -> Result<u64, Error> {
 pub async fn enqueue(db: &Database, job: &str) -> Result<(), Error> {
     db.transact(async |txn| {
         let state = format!("queue/state/{job}");
-        if txn.get(&state).await?.is_none() {
+        if txn.get_for_update(&state).await?.is_none() {
             let tail = counter(txn, "queue/tail").await?;
             txn.put("queue/tail", (tail + 1).to_string()).await?;
             txn.put(format!("queue/job/{tail:020}"), job).await?;

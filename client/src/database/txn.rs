@@ -14,8 +14,8 @@ use crate::{CallError, KeyRange, Transaction};
 
 /// A transaction of [`Database::transact`](super::Database::transact), with snapshot isolation.
 ///
-/// Reads see the data at the transaction's start, and its own writes. If another transaction writes a key that this one
-/// reads and then writes, this one runs again. Pass every error on with `?`.
+/// Reads see one snapshot, and the transaction's own writes. If another transaction has since written or locked a key
+/// that this one writes or locks, this one runs again. Pass every error on with `?`.
 pub struct Txn {
     inner: Transaction,
     failure: Arc<OnceLock<CallError>>,
@@ -54,6 +54,7 @@ impl Txn {
     ///
     /// Use it for a key that a decision depends on, but that the transaction does not write. In the pessimistic mode it
     /// waits for the key's lock and returns the latest value, so contending transactions queue instead of retrying.
+    /// Call it before other reads, which then see the previous holder's writes; after them, a wait costs a retry.
     pub async fn get_for_update(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         let found = boxed(self.inner.lock([owned(key)])).await.inspect_err(|error| self.fail(error))?;
         Ok(found.into_values().next())

@@ -2,7 +2,10 @@
 //!
 //! Owned by one call. Invariant: it permits another attempt only if the previous one can never commit.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::{Mode, Transaction, TxnClient};
 use crate::budget::{Budget, Reason};
@@ -19,12 +22,21 @@ pub struct Attempts<C> {
     budget: Budget,
     first_ts: Option<u64>,
     immediate_retries: u32,
+    /// The keys on which earlier pessimistic attempts have conflicted.
+    contended: BTreeSet<Bytes>,
 }
 
 impl<C: Cluster> Attempts<C> {
     /// Starts the timeout for retries.
     pub fn new(client: TxnClient<C>, mode: Mode) -> Self {
-        Self { budget: client.sender.budget(), client, mode, first_ts: None, immediate_retries: IMMEDIATE_RETRIES }
+        Self {
+            budget: client.sender.budget(),
+            client,
+            mode,
+            first_ts: None,
+            immediate_retries: IMMEDIATE_RETRIES,
+            contended: BTreeSet::new(),
+        }
     }
 
     /// Begins the next attempt.
@@ -34,11 +46,18 @@ impl<C: Cluster> Attempts<C> {
         Ok(txn)
     }
 
-    /// Like [`begin`](Self::begin), but an outdated read conflicts even if its key is then locked or inserted.
+    /// Like [`begin`](Self::begin), but a pessimistic attempt has the guarantees of an optimistic one.
+    ///
+    /// It first locks the keys of earlier conflicts. Otherwise, every wait for a busy key would outdate its snapshot.
     pub async fn begin_strict(&mut self) -> Result<Transaction<C>> {
-        let mut txn = self.begin().await?;
-        txn.checks_every_read = true;
-        Ok(txn)
+        loop {
+            let mut txn = self.begin().await?;
+            txn.is_strict = true;
+            match txn.acquire(self.contended.iter().cloned().collect(), true).await {
+                Ok(()) => return Ok(txn),
+                Err(error) => self.back_off(error).await?,
+            }
+        }
     }
 
     /// Commits an attempt. Returns `false`, after the backoff, if another must follow.
@@ -63,6 +82,9 @@ impl<C: Cluster> Attempts<C> {
     pub async fn back_off(&mut self, error: Error) -> Result<()> {
         if !error.is_retryable() {
             return Err(error);
+        }
+        if let (true, Error::Conflict { key, .. }) = (self.mode.is_pessimistic, &error) {
+            self.contended.insert(key.clone());
         }
         let cluster = &**self.client.sender.cluster();
         let delay = self.budget.next_delay(cluster, Reason::Lock, Duration::MAX, &error.to_string())?;

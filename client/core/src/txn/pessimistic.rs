@@ -40,7 +40,10 @@ impl<C: Cluster> Transaction<C> {
         let Some(first) = wanted.first() else { return Ok(()) };
         let primary = self.primary.clone().unwrap_or_else(|| first.clone());
         self.unconfirmed.extend(wanted.iter().cloned());
-        let requested = self.request_locks(&primary, &wanted, return_values).await;
+        let mut requested = self.request_locks(&primary, &wanted, return_values).await;
+        if self.is_strict && requested.is_ok() {
+            requested = Box::pin(self.reconcile_locks(&wanted, return_values)).await.and(requested);
+        }
         let mut values =
             requested.inspect_err(|_| self.release_unconfirmed()).map_err(|error| largest.explain(error))?;
         for key in wanted {

@@ -3,6 +3,10 @@
 //! A pessimistic lock protects a key from the moment at which it is acquired, but reads return the value at the start
 //! timestamp. So the commit verifies that each key that was read and then written has no version in between.
 //!
+//! A *strict* transaction has an optimistic one's guarantee: no other has written or locked any of its keys since its
+//! snapshot. Until its first read, each lock moves the snapshot forward. Later locks are verified, before their values
+//! are returned or else at the commit.
+//!
 //! Owned by the transaction. Invariant: the check runs while the keys are locked. If a lock is lost afterwards, the
 //! prewrite detects any later write.
 
@@ -13,7 +17,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, IsolationLevel};
 
-use super::Transaction;
+use super::{Snapshot, Transaction};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
@@ -33,13 +37,18 @@ struct Reads {
     ranges: Vec<Range>,
     /// Keys whose latest value the caller has received since it last read them.
     refreshed: BTreeSet<Bytes>,
-    /// Keys that were read and then written.
-    overwritten: BTreeSet<Bytes>,
+    /// The keys that the commit must verify.
+    unverified: BTreeSet<Bytes>,
 }
 
 impl ReadSet {
     fn reads(&self) -> MutexGuard<'_, Reads> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_empty(&self) -> bool {
+        let reads = self.reads();
+        reads.keys.is_empty() && reads.ranges.is_empty()
     }
 
     pub(super) fn on_refresh(&self, keys: &BTreeSet<Bytes>) {
@@ -50,7 +59,7 @@ impl ReadSet {
         let mut reads = self.reads();
         let was_read = reads.keys.contains(key) || reads.ranges.iter().rev().any(|range| range.contains(key));
         if was_read && !reads.refreshed.contains(key) {
-            reads.overwritten.insert(key.clone());
+            reads.unverified.insert(key.clone());
         }
     }
 }
@@ -77,9 +86,25 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    /// Fails with [`Error::Conflict`] if a key that was read and then written has changed since the start timestamp.
+    /// Keeps a strict transaction's snapshot consistent with the keys that it has just locked.
+    pub(super) async fn reconcile_locks(&mut self, keys: &[Bytes], returns_values: bool) -> Result<()> {
+        if self.read_set.is_empty() {
+            self.snapshot = Snapshot::new(self.sender().clone(), self.requested_ts);
+        } else if returns_values {
+            self.verify(keys.to_vec(), &mut self.sender().budget()).await?;
+        } else {
+            self.read_set.reads().unverified.extend(keys.iter().cloned());
+        }
+        Ok(())
+    }
+
+    /// Fails with [`Error::Conflict`] if the commit would depend on an outdated read.
     pub(super) async fn check_reads(&self, budget: &mut Budget) -> Result<()> {
-        let keys = Vec::from_iter(std::mem::take(&mut self.read_set.reads().overwritten));
+        let keys = Vec::from_iter(std::mem::take(&mut self.read_set.reads().unverified));
+        self.verify(keys, budget).await
+    }
+
+    async fn verify(&self, keys: Vec<Bytes>, budget: &mut Budget) -> Result<()> {
         // A separate budget, so that a failed read does not put the commit in doubt.
         let mut reading = budget.rest(&**self.sender().cluster());
         match self.check_unchanged(keys.clone(), &mut reading).await {
@@ -99,7 +124,7 @@ impl<C: Cluster> Transaction<C> {
         let request = |part: &[Bytes]| BatchGetRequest {
             context: Some(Context { isolation_level: IsolationLevel::RcCheckTs as i32, ..Default::default() }),
             keys: part.to_vec(),
-            version: self.start_ts(),
+            version: self.read_ts(),
             ..Default::default()
         };
         for (_, response) in self.sender().ask_all(keys, request, budget).await? {
@@ -113,7 +138,7 @@ impl<C: Cluster> Transaction<C> {
                     None => Error::of_key(self.start_ts(), error),
                 };
                 let Error::Conflict { key, written: 1.., .. } = &error else { return Err(error) };
-                if !is_complete || !self.has_old_value(key, budget).await? {
+                if self.is_strict || !is_complete || !self.has_old_value(key, budget).await? {
                     return Err(error);
                 }
             }

@@ -28,7 +28,8 @@ use crate::{Cluster, Pair};
 /// is dropped, other writers wait about three seconds for its locks to expire; [`rollback`](Self::rollback) releases
 /// them at once.
 pub struct Transaction<C> {
-    snapshot: Snapshot<C>,
+    start_ts: u64,
+    pub(super) snapshot: Snapshot<C>,
     pub(super) mode: Mode,
     /// The clock when it began.
     pub(super) began: Duration,
@@ -36,8 +37,8 @@ pub struct Transaction<C> {
     pub(super) buffer: Buffer,
     /// Empty in an optimistic transaction, whose prewrite checks every key.
     pub(super) read_set: ReadSet,
-    /// Neither `lock` nor `insert` exempts an earlier read from the check. Released programs rely on both.
-    pub(super) checks_every_read: bool,
+    /// See `read_set.rs`. Released programs rely on the weaker check.
+    pub(super) is_strict: bool,
     /// The primary key, once it is fixed. Always in the buffer.
     pub(super) primary: Option<Bytes>,
     /// The timestamp of the last pessimistic lock that it acquired; 0 without any.
@@ -61,12 +62,13 @@ impl<C: Cluster> Transaction<C> {
         let began = snapshot.sender().cluster().now();
         let (buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life) = Default::default();
         Self {
+            start_ts: snapshot.ts(),
             snapshot,
             mode,
             began,
             buffer,
             read_set: ReadSet::default(),
-            checks_every_read: false,
+            is_strict: false,
             primary,
             for_update_ts,
             requested_ts,
@@ -80,6 +82,12 @@ impl<C: Cluster> Transaction<C> {
 
     /// The start timestamp, which identifies the transaction and at which it reads.
     pub fn start_ts(&self) -> u64 {
+        self.start_ts
+    }
+
+    /// The timestamp of its snapshot. It exceeds the start timestamp only in a strict transaction.
+    #[doc(hidden)]
+    pub fn read_ts(&self) -> u64 {
         self.snapshot.ts()
     }
 
@@ -182,9 +190,6 @@ impl<C: Cluster> Transaction<C> {
             return Err(Error::Exists { key });
         }
         self.lock_for_write(&key).await?;
-        if self.checks_every_read && self.buffer.written(&key).is_none() {
-            self.read_set.on_write(&key);
-        }
         self.buffer.insert(key, value.into());
         Ok(())
     }
@@ -199,7 +204,7 @@ impl<C: Cluster> Transaction<C> {
 
     fn overwrite(&mut self, key: Bytes, write: Write) {
         // After its first write of a key, the transaction reads its own value.
-        if self.mode.is_pessimistic && self.buffer.written(&key).is_none() {
+        if self.mode.is_pessimistic && !self.is_strict && self.buffer.written(&key).is_none() {
             self.read_set.on_write(&key);
         }
         self.buffer.set(key, write);
@@ -226,9 +231,7 @@ impl<C: Cluster> Transaction<C> {
         let new: Vec<Bytes> = keys.iter().filter(|key| !self.buffer.contains(key)).cloned().collect();
         if self.mode.is_pessimistic {
             self.acquire(new, true).await?;
-            if !self.checks_every_read {
-                self.read_set.on_refresh(&keys);
-            }
+            self.read_set.on_refresh(&keys);
         } else {
             let mut values = self.snapshot.batch_get(new.clone()).await?;
             for key in new {

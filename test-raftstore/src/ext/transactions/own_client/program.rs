@@ -103,7 +103,7 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
             let is_pessimistic = txn.mode().is_pessimistic;
             let committed = commit(model.process, txn).await;
             if committed.is_ok() {
-                model.process.desk.history().of(model.start_ts).reads.append(&mut model.overwritten);
+                model.process.desk.history().of(model.start_ts).reads.append(&mut model.implied_reads);
             }
             model.check_inserts(&committed, is_pessimistic).await;
         }
@@ -139,7 +139,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
     };
     let (client, desk) = (process.transactions(), process.desk.clone());
     let (began, last) = (desk.history().stamp(), std::cell::Cell::new(None));
-    let overwritten = std::rc::Rc::new(std::cell::Cell::new(Vec::new()));
+    let implied_reads = std::rc::Rc::new(std::cell::Cell::new(Vec::new()));
     // The work of `transact` may borrow only the transaction, so it gets a handle of its own.
     let mut prepare = |txn: &Transaction<World>| {
         let start_ts = txn.start_ts();
@@ -147,11 +147,11 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
             record_failure(&desk, &mut desk.history(), previous);
         }
         desk.history().begin(Record { client: process.client, start_ts, began, ..Record::default() });
-        (process.fork(), keys.to_vec(), overwritten.clone())
+        (process.fork(), keys.to_vec(), implied_reads.clone())
     };
     let done = client
         .transact(mode, |txn| {
-            let (mut process, keys, overwritten) = prepare(txn);
+            let (mut process, keys, implied_reads) = prepare(txn);
             Box::pin(SendWrapper::new(async move {
                 let start_ts = txn.start_ts();
                 let mut model = Model::new(&mut process, &keys, start_ts);
@@ -159,7 +159,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
                     Calls::Random => model.make_calls(txn).await,
                     Calls::ReadAndWrite => model.read_and_write(txn).await?,
                 }
-                overwritten.set(model.overwritten);
+                implied_reads.set(model.implied_reads);
                 process.desk.history().of(start_ts).primary = txn.primary();
                 Ok(())
             }))
@@ -173,7 +173,7 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
         Ok(()) => {
             let now = history.stamp();
             history.of(start_ts).acknowledged = Some(now);
-            history.of(start_ts).reads.extend(overwritten.take());
+            history.of(start_ts).reads.extend(implied_reads.take());
         }
         Err(Error::Undetermined(_)) => {}
         Err(_) => record_failure(&process.desk, &mut history, start_ts),
@@ -185,31 +185,36 @@ struct Model<'a> {
     process: &'a mut Process,
     keys: &'a [Bytes],
     start_ts: u64,
+    /// The timestamp of the snapshot, which is fixed once it `has_read`.
+    read_ts: u64,
+    has_read: bool,
     written: Values,
     /// What `lock` has returned for keys that were not written.
     locked: Values,
     must_be_new: BTreeSet<Bytes>,
     /// The values of the keys whose last read came from the snapshot.
     read_at_start: Values,
-    /// Those that were then overwritten. If the commit succeeds, each was still current when its key was locked.
-    overwritten: Vec<Read>,
-    /// As in `Database`, a later `lock` or `insert` does not exempt a read from that.
+    /// Reads that a successful commit implies, such as of an overwritten value at the moment of its lock.
+    implied_reads: Vec<Read>,
+    /// As in `Database`, locked values equal those of the snapshot.
     is_strict: bool,
     values_written: u64,
 }
 
 impl<'a> Model<'a> {
     fn new(process: &'a mut Process, keys: &'a [Bytes], start_ts: u64) -> Self {
-        let (written, locked, must_be_new, read_at_start, overwritten, values_written) = Default::default();
+        let (written, locked, must_be_new, read_at_start, implied_reads, values_written) = Default::default();
         Self {
             process,
             keys,
             start_ts,
+            read_ts: start_ts,
+            has_read: false,
             written,
             locked,
             must_be_new,
             read_at_start,
-            overwritten,
+            implied_reads,
             is_strict: false,
             values_written,
         }
@@ -221,6 +226,9 @@ impl<'a> Model<'a> {
             if cancellation.cuts_short(self.make_call(txn)).await.is_none() {
                 self.process.desk.count_call("any", "cancelled");
             }
+            if self.is_strict && !self.has_read {
+                self.read_ts = txn.read_ts();
+            }
             let stray = txn.primary().filter(|key| !self.written.contains_key(key) && !self.locked.contains_key(key));
             require!(
                 self.process.desk,
@@ -229,6 +237,10 @@ impl<'a> Model<'a> {
                 "the primary key {} is neither written nor locked",
                 stray.show()
             );
+        }
+        if self.is_strict {
+            let in_snapshot = |(key, value)| Read { key, value, ts: self.read_ts };
+            self.implied_reads.extend(self.locked.clone().into_iter().map(in_snapshot));
         }
     }
 
@@ -407,8 +419,9 @@ impl<'a> Model<'a> {
                 )
             }
             None => {
+                self.has_read = true;
                 self.read_at_start.insert(key.clone(), value.clone());
-                self.record_read(key, value, self.start_ts);
+                self.record_read(key, value, self.read_ts);
             }
         }
     }
@@ -428,7 +441,7 @@ impl<'a> Model<'a> {
         if let Some(value) =
             self.read_at_start.remove(&key).filter(|_| self.is_strict || !self.must_be_new.contains(&key))
         {
-            self.overwritten.push(Read { key: key.clone(), value, ts });
+            self.implied_reads.push(Read { key: key.clone(), value, ts });
         }
         let mut history = self.process.desk.history();
         let writes = &mut history.of(self.start_ts).writes;

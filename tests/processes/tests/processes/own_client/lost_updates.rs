@@ -115,3 +115,74 @@ async fn the_old_values_may_exceed_the_size_of_a_response() {
         );
     }
 }
+
+/// Books a seat unless one is taken. All bookings hold one key, and a rival's commits after this one has begun.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_common_key_protects_other_reads_in_both_modes() {
+    let cluster = Cluster::start_with(one_store()).await;
+    let db = Database::from(cluster.client().await);
+    let orders = ["lock scan", "scan lock", "lock backwards", "lock get", "lock batch_get", "put scan", "scan put"];
+    for (mode, steps) in orders.iter().flat_map(|steps| [(Mode::OPTIMISTIC, steps), (Mode::PESSIMISTIC, steps)]) {
+        for rival_writes in [false, true] {
+            let (db, runs) = (db.with_mode(mode), AtomicU32::new(0));
+            let guard = format!("{mode:?} {steps} {rival_writes}");
+            let (seats, taken) = (format!("{guard}/"), format!("{guard}/rival"));
+            db.transact(async |txn| txn.put(&guard, "free").await).await.unwrap();
+            let booking = db.transact(async |txn| -> Result<bool, CallError> {
+                if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+                    let rival = db.transact(async |rival| {
+                        rival.get_for_update(&guard).await?;
+                        if rival_writes {
+                            rival.put(&guard, "taken").await?;
+                        }
+                        rival.put(&taken, "1").await
+                    });
+                    rival.await?;
+                }
+                let (mut is_free, mut locked) = (true, None);
+                for step in steps.split(' ') {
+                    match step {
+                        "lock" => locked = txn.get_for_update(&guard).await?,
+                        "put" => txn.put(&guard, "own").await?,
+                        "scan" => is_free = txn.scan_prefix(&seats).take(1).await?.is_empty(),
+                        "backwards" => is_free = txn.scan_backwards(KeyRange::prefix(&seats)).take(1).await?.is_empty(),
+                        "get" => is_free = txn.get(&taken).await?.is_none(),
+                        "batch_get" => is_free = txn.batch_get([&taken]).await?.is_empty(),
+                        _ => panic!("unknown step {step}"),
+                    }
+                }
+                assert!(!is_free || locked.is_none_or(|value| value == "free"), "{guard}: saw half of a transaction");
+                if is_free {
+                    txn.put(format!("{seats}own"), "1").await?;
+                }
+                Ok(is_free)
+            });
+            assert!(!booking.await.unwrap(), "{guard}: booked twice");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pessimistic_transactions_that_scan_take_turns_on_a_busy_key() {
+    let cluster = Cluster::start_with(one_store()).await;
+    let db = Database::from(cluster.client().await).with_mode(Mode::PESSIMISTIC);
+    let take_tickets = async |(worker, locks_first): (usize, bool)| {
+        for _ in 0..15 {
+            let runs = AtomicU32::new(0);
+            let ticket = db.transact(async |txn| {
+                runs.fetch_add(1, Ordering::Relaxed);
+                if locks_first {
+                    txn.get_for_update("guard").await?;
+                }
+                let number = txn.scan_prefix("ticket/").collect().await?.len();
+                txn.get_for_update("guard").await?;
+                txn.put(format!("ticket/{number:02}/{worker}"), number.to_string()).await
+            });
+            ticket.await.unwrap();
+            assert!(runs.into_inner() <= if locks_first { 1 } else { 2 }, "worker {worker}");
+        }
+    };
+    futures_util::future::join_all([true, true, true, false].into_iter().enumerate().map(take_tickets)).await;
+    let tickets = db.snapshot().await.unwrap().scan_prefix("ticket/").collect().await.unwrap();
+    assert!(tickets.iter().map(|(_, number)| number.clone()).eq((0..60).map(|n| n.to_string())), "{tickets:?}");
+}
