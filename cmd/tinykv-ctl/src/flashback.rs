@@ -1,6 +1,6 @@
 //! `tinykv-ctl txn flashback`.
 //!
-//! Invariant: it asks only if it was typed, so a script never waits, even one that runs at a terminal.
+//! Invariant: it asks only if it was typed, and no stream is redirected. A script without job control never waits.
 
 use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct Flashback {
     to: String,
     #[command(flatten)]
     keys: KeyRange,
-    /// Revert all keys without asking. The command never asks in a script.
+    /// Revert all keys without asking. Only a command that is typed, and not redirected, asks.
     #[arg(long)]
     yes: bool,
 }
@@ -46,9 +46,9 @@ impl Flashback {
             return time.read_timestamp(ctl.ago(Duration::ZERO).await?, 0).map_err(Error::Setting);
         }
         match (to.parse::<u64>(), program::parse_duration(to)) {
-            (Ok(..OLDEST_TIMESTAMP), _) => {
-                Err(Error::Setting(format!("{to} is too small for a timestamp; add a unit, as in {to}m")))
-            }
+            (Ok(..OLDEST_TIMESTAMP), _) => Err(Error::Setting(format!(
+                "{to} is too small for a timestamp; add a unit, as in {to}m, or write a UTC time"
+            ))),
             (Ok(timestamp), _) => Ok(timestamp),
             (_, Ok(time)) => ctl.ago(time).await,
             (_, Err(error)) => Err(Error::Setting(format!("neither a timestamp nor a duration: {error}"))),

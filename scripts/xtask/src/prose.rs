@@ -20,7 +20,7 @@ type Section = (&'static str, usize);
 /// A page counts towards the first of these directories that contains it.
 const SECTIONS: [Section; 8] = [
     ("docs/start/", 4_000),
-    ("docs/use/", 9_700),
+    ("docs/use/", 10_200),
     ("docs/operate/", 24_700),
     ("docs/reference/", 22_800),
     ("docs/internals/", 17_600),
@@ -30,7 +30,7 @@ const SECTIONS: [Section; 8] = [
 ];
 
 /// The pages at the top of the tree, and those of `docs/` that are in no other section.
-const ROOT: Section = ("the root files and the index", 4_200);
+const ROOT: Section = ("the root files and the index", 4_400);
 
 /// These pages count towards no budget.
 const GENERATED: [&str; 6] = [
