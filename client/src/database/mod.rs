@@ -92,12 +92,16 @@ impl Database {
         loop {
             let mut txn = Txn::new(boxed(attempts.begin_strict()).await?);
             let outcome = work.clone()(&mut txn).await;
-            let (txn, failure) = txn.into_parts();
+            let (txn, mut failure) = txn.into_parts();
             if outcome.is_ok() && failure.is_none() {
                 if boxed(attempts.commit(txn)).await? {
                     return outcome;
                 }
                 continue;
+            }
+            if failure.is_none() {
+                // The application's error must not rest on values that never existed together.
+                failure = boxed(txn.check_early_locks()).await.err();
             }
             boxed(attempts.roll_back(txn)).await;
             match failure {

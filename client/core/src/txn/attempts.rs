@@ -2,7 +2,6 @@
 //!
 //! Owned by one call. Invariant: it permits another attempt only if the previous one can never commit.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,8 +21,8 @@ pub struct Attempts<C> {
     budget: Budget,
     first_ts: Option<u64>,
     immediate_retries: u32,
-    /// The keys on which earlier pessimistic attempts have conflicted.
-    contended: BTreeSet<Bytes>,
+    /// The `lock_order` of the previous attempt, if that had a conflict.
+    previous_locks: Vec<(Bytes, u64)>,
 }
 
 impl<C: Cluster> Attempts<C> {
@@ -35,7 +34,7 @@ impl<C: Cluster> Attempts<C> {
             mode,
             first_ts: None,
             immediate_retries: IMMEDIATE_RETRIES,
-            contended: BTreeSet::new(),
+            previous_locks: Vec::new(),
         }
     }
 
@@ -48,21 +47,28 @@ impl<C: Cluster> Attempts<C> {
 
     /// Like [`begin`](Self::begin), but a pessimistic attempt has the guarantees of an optimistic one.
     ///
-    /// It first locks the keys of earlier conflicts. Otherwise, every wait for a busy key would outdate its snapshot.
+    /// After a conflict it first takes the previous attempt's locks, or every wait for a busy key would outdate its
+    /// snapshot. It keeps their order, by which the application may avoid deadlocks.
     pub async fn begin_strict(&mut self) -> Result<Transaction<C>> {
         loop {
             let mut txn = self.begin().await?;
             txn.is_strict = true;
-            match txn.acquire(self.contended.iter().cloned().collect(), true).await {
-                Ok(()) => return Ok(txn),
-                Err(error) => self.back_off(error).await?,
-            }
+            let relock = async {
+                for (key, _) in &self.previous_locks {
+                    txn.lock([key.clone()]).await?;
+                }
+                Ok(())
+            };
+            let Err(error) = relock.await else { return Ok(txn) };
+            self.roll_back(txn).await;
+            self.back_off(error).await?;
         }
     }
 
     /// Commits an attempt. Returns `false`, after the backoff, if another must follow.
     pub async fn commit(&mut self, mut txn: Transaction<C>) -> Result<bool> {
         let Err(error) = txn.try_commit().await else { return Ok(true) };
+        self.previous_locks = std::mem::take(&mut txn.lock_order);
         if !txn.has_lost_in_one_phase || self.immediate_retries == 0 {
             return self.back_off(error).await.map(|()| false);
         }
@@ -74,7 +80,8 @@ impl<C: Cluster> Attempts<C> {
     }
 
     /// Rolls an attempt back. After the timeout, that continues in the background.
-    pub async fn roll_back(&self, txn: Transaction<C>) {
+    pub async fn roll_back(&mut self, mut txn: Transaction<C>) {
+        self.previous_locks = std::mem::take(&mut txn.lock_order);
         self.budget.clean_up(&**self.client.sender.cluster(), Box::pin(txn.rollback())).await;
     }
 
@@ -83,8 +90,8 @@ impl<C: Cluster> Attempts<C> {
         if !error.is_retryable() {
             return Err(error);
         }
-        if let (true, Error::Conflict { key, .. }) = (self.mode.is_pessimistic, &error) {
-            self.contended.insert(key.clone());
+        if !matches!(error, Error::Conflict { .. }) {
+            self.previous_locks.clear();
         }
         let cluster = &**self.client.sender.cluster();
         let delay = self.budget.next_delay(cluster, Reason::Lock, Duration::MAX, &error.to_string())?;

@@ -88,10 +88,11 @@ impl<C: Cluster> Transaction<C> {
 
     /// Keeps a strict transaction's snapshot consistent with the keys that it has just locked.
     pub(super) async fn reconcile_locks(&mut self, keys: &[Bytes], returns_values: bool) -> Result<()> {
+        self.lock_order.extend(keys.iter().map(|key| (key.clone(), self.requested_ts)));
         if self.read_set.is_empty() {
             self.snapshot = Snapshot::new(self.sender().clone(), self.requested_ts);
         } else if returns_values {
-            self.verify(keys.to_vec(), &mut self.sender().budget()).await?;
+            self.verify(keys.to_vec(), self.read_ts(), &mut self.sender().budget()).await?;
         } else {
             self.read_set.reads().unverified.extend(keys.iter().cloned());
         }
@@ -101,16 +102,27 @@ impl<C: Cluster> Transaction<C> {
     /// Fails with [`Error::Conflict`] if the commit would depend on an outdated read.
     pub(super) async fn check_reads(&self, budget: &mut Budget) -> Result<()> {
         let keys = Vec::from_iter(std::mem::take(&mut self.read_set.reads().unverified));
-        self.verify(keys, budget).await
+        self.verify(keys, self.read_ts(), budget).await
     }
 
-    async fn verify(&self, keys: Vec<Bytes>, budget: &mut Budget) -> Result<()> {
+    /// Fails with [`Error::Conflict`] if the snapshot may have moved past a write to a key whose lock was lost.
+    /// A commit detects that too.
+    #[doc(hidden)]
+    pub async fn check_early_locks(&self) -> Result<()> {
+        let early = self.lock_order.partition_point(|(_, ts)| *ts < self.read_ts());
+        for (key, ts) in &self.lock_order[..early] {
+            self.verify(vec![key.clone()], *ts, &mut self.sender().budget()).await?;
+        }
+        Ok(())
+    }
+
+    async fn verify(&self, keys: Vec<Bytes>, since: u64, budget: &mut Budget) -> Result<()> {
         // A separate budget, so that a failed read does not put the commit in doubt.
         let mut reading = budget.rest(&**self.sender().cluster());
-        match self.check_unchanged(keys.clone(), &mut reading).await {
+        match self.check_unchanged(keys.clone(), since, &mut reading).await {
             Err(Error::Refused(reason)) if reason.contains(RESPONSE_TOO_LARGE) => {
                 for key in keys {
-                    self.check_unchanged(vec![key], &mut self.sender().budget()).await?;
+                    self.check_unchanged(vec![key], since, &mut self.sender().budget()).await?;
                 }
             }
             Ok(()) if is_bulk(&keys) => {}
@@ -120,11 +132,11 @@ impl<C: Cluster> Transaction<C> {
         Ok(())
     }
 
-    async fn check_unchanged(&self, keys: Vec<Bytes>, budget: &mut Budget) -> Result<()> {
+    async fn check_unchanged(&self, keys: Vec<Bytes>, since: u64, budget: &mut Budget) -> Result<()> {
         let request = |part: &[Bytes]| BatchGetRequest {
             context: Some(Context { isolation_level: IsolationLevel::RcCheckTs as i32, ..Default::default() }),
             keys: part.to_vec(),
-            version: self.read_ts(),
+            version: since,
             ..Default::default()
         };
         for (_, response) in self.sender().ask_all(keys, request, budget).await? {

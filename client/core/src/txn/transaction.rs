@@ -39,6 +39,8 @@ pub struct Transaction<C> {
     pub(super) read_set: ReadSet,
     /// See `read_set.rs`. Released programs rely on the weaker check.
     pub(super) is_strict: bool,
+    /// The keys that a strict transaction has locked, in that order, each with the timestamp of its lock.
+    pub(super) lock_order: Vec<(Bytes, u64)>,
     /// The primary key, once it is fixed. Always in the buffer.
     pub(super) primary: Option<Bytes>,
     /// The timestamp of the last pessimistic lock that it acquired; 0 without any.
@@ -69,6 +71,7 @@ impl<C: Cluster> Transaction<C> {
             buffer,
             read_set: ReadSet::default(),
             is_strict: false,
+            lock_order: Vec::new(),
             primary,
             for_update_ts,
             requested_ts,

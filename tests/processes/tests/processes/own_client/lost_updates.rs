@@ -186,3 +186,46 @@ async fn pessimistic_transactions_that_scan_take_turns_on_a_busy_key() {
     let tickets = db.snapshot().await.unwrap().scan_prefix("ticket/").collect().await.unwrap();
     assert!(tickets.iter().map(|(_, number)| number.clone()).eq((0..60).map(|n| n.to_string())), "{tickets:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_retry_suffices_for_many_busy_keys_that_are_locked_in_a_common_order() {
+    let cluster = Cluster::start_with(one_store()).await;
+    let db = Database::from(cluster.client().await).with_mode(Mode::PESSIMISTIC);
+    let rewrite = async |_| {
+        for _ in 0..10 {
+            let runs = AtomicU32::new(0);
+            let rewritten = db.transact(async |txn| -> Result<(), CallError> {
+                runs.fetch_add(1, Ordering::Relaxed);
+                let old = txn.get("a").await?.unwrap_or_default();
+                for key in ["d", "c", "b", "a"] {
+                    txn.put(key, [&old[..], b"x"].concat()).await?;
+                }
+                Ok(())
+            });
+            rewritten.await.unwrap();
+            assert!(runs.into_inner() <= 2);
+        }
+    };
+    futures_util::future::join_all((0..3).map(rewrite)).await;
+    assert_eq!(db.snapshot().await.unwrap().get("a").await.unwrap().unwrap().len(), 30);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_application_error_after_a_lost_lock_is_retried() {
+    let cluster = Cluster::start_with(one_store()).await;
+    let db = Database::from(cluster.client().await).with_mode(Mode::PESSIMISTIC);
+    let (cluster, runs) = (tokio::sync::Mutex::new(cluster), AtomicU32::new(0));
+    let compared = db.transact(async |txn| -> Result<(), Box<dyn std::error::Error>> {
+        let first = txn.get_for_update("a").await?;
+        if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+            // The store has the lock only in memory.
+            let mut cluster = cluster.lock().await;
+            cluster.kill_store(0);
+            cluster.start_store(0);
+            db.transact(async |rival| rival.put("a", "1").await.and(rival.put("b", "1").await)).await?;
+        }
+        if txn.get_for_update("b").await? == first { Ok(()) } else { Err("the values differ".into()) }
+    });
+    compared.await.unwrap();
+    assert_eq!(runs.into_inner(), 2);
+}
