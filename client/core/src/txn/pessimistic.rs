@@ -29,6 +29,8 @@ use crate::{Cluster, Event};
 /// How long a store queues a lock request. The client then checks whether the holder is alive, and asks again at once:
 /// stores detect deadlocks only among queued requests.
 const LOCK_WAIT: Duration = Duration::from_millis(100);
+/// The wait grows if those checks are slow, up to the longest that a store allows.
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(1);
 /// For more keys, a scan finds the locks faster than one lock request after another.
 const FEW_KEYS: usize = 4;
 const SCANNED_LOCKS: u32 = 4096;
@@ -64,8 +66,9 @@ impl<C: Cluster> Transaction<C> {
     ) -> Result<BTreeMap<Bytes, Bytes>> {
         let lock = |key: &Bytes| Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() };
         let wanted: Vec<_> = wanted.iter().map(|key| WithPrimary::new(lock(key), primary)).collect();
-        let mut budget = self.sender().budget();
+        let (mut budget, mut wait) = (self.sender().budget(), LOCK_WAIT);
         loop {
+            let began = self.sender().cluster().now();
             self.requested_ts = self.sender().timestamp(&mut budget).await?;
             let (asked, waits) = (self.sender().cluster().now(), !self.has_met_dead_client);
             let request = |part: &[WithPrimary]| PessimisticLockRequest {
@@ -74,7 +77,7 @@ impl<C: Cluster> Transaction<C> {
                 start_version: self.start_ts(),
                 lock_ttl: self.lock_ttl(),
                 for_update_ts: self.requested_ts,
-                wait_timeout: if waits { LOCK_WAIT.as_millis() as i64 } else { -1 },
+                wait_timeout: if waits { wait.as_millis() as i64 } else { -1 },
                 return_values,
                 min_commit_ts: self.requested_ts + 1,
                 ..Default::default()
@@ -108,6 +111,11 @@ impl<C: Cluster> Transaction<C> {
             }
             if !locks.is_empty() {
                 Box::pin(self.pass_holders(locks, &wanted, backs_off, &mut budget)).await?;
+            }
+            if has_waited {
+                // Requests that are queued for most of the time overlap, whatever their phases.
+                let unqueued = (self.sender().cluster().now() - began).saturating_sub(wait);
+                wait = (3 * unqueued).clamp(LOCK_WAIT, MAX_LOCK_WAIT);
             }
             // Request all keys again: a lock of this attempt may be lost by now, and its value out of date.
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::{CallError, Mode};
 use test_cluster::{Cluster, Member, Options};
 
 async fn write_and_read(bytes_per_second: u32, delay: Duration, size: usize) {
@@ -36,4 +37,28 @@ async fn large_values_cross_a_buffering_link_of_128_kilobits() {
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn requests_cross_a_link_with_a_delay_of_seconds() {
     write_and_read(u32::MAX, Duration::from_secs(2), 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_deadlock_is_detected_although_a_round_trip_outlasts_a_lock_wait() {
+    let cluster = Cluster::start_with_proxies(Options::default()).await;
+    cluster.client().await.raw().put("key", "").await.expect("a write, for which the stores connect");
+    (0..3).for_each(|store| cluster.slow_down_store(store, u32::MAX, Duration::from_millis(200)));
+    let (client, both_hold) = (cluster.client().await.transactions(), tokio::sync::Barrier::new(2));
+    let is_victim = async |own: &'static str, other: &'static str| {
+        let mut txn = client.begin(Mode::PESSIMISTIC).await.expect("begin");
+        txn.lock([own]).await.expect("lock");
+        both_hold.wait().await;
+        if own == "b" {
+            // One more round trip puts their requests out of phase.
+            txn.get(own).await.expect("get");
+        }
+        let locked = txn.lock([other]).await;
+        txn.rollback().await;
+        assert!(matches!(locked, Ok(_) | Err(CallError::Deadlock { .. })), "{locked:?}");
+        locked.is_err()
+    };
+    let (first, second) = tokio::join!(is_victim("a", "b"), is_victim("b", "a"));
+    assert_ne!(first, second);
 }

@@ -41,7 +41,7 @@ async fn wait_for_lag(cluster: &Cluster, is_expected: impl Fn(u64) -> bool) {
 async fn a_feed_without_a_quorum_reports_its_stall_and_resumes() {
     let (mut cluster, log) = (Cluster::start().await, Log::default());
     let logger = slog::Logger::root(log.clone(), slog::o!());
-    let client = Client::connect(cluster.scheduler_addrs(), logger).await.expect("connect");
+    let client = Client::connect_with(cluster.scheduler_addrs(), test_cluster::TIMEOUT, logger).await.expect("connect");
     let is_logged = |text| log.0.lock().expect("the log").contains(text);
     let since = now(&client).await;
     let mut feed = client.changes(key(1)..key(9), since, false);
