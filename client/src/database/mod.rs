@@ -92,21 +92,9 @@ impl Database {
         loop {
             let mut txn = Txn::new(boxed(attempts.begin_strict()).await?);
             let outcome = work.clone()(&mut txn).await;
-            let (txn, mut failure) = txn.into_parts();
-            if outcome.is_ok() && failure.is_none() {
-                if boxed(attempts.commit(txn)).await? {
-                    return outcome;
-                }
-                continue;
-            }
-            if failure.is_none() {
-                // The application's error must not rest on values that never existed together.
-                failure = boxed(txn.check_early_locks()).await.err();
-            }
-            boxed(attempts.roll_back(txn)).await;
-            match failure {
-                Some(failure) if failure.is_retryable() || outcome.is_ok() => boxed(attempts.back_off(failure)).await?,
-                _ => return outcome,
+            let (txn, failure) = txn.into_parts();
+            if boxed(attempts.finish_strict(txn, outcome.is_ok(), failure)).await? {
+                return outcome;
             }
         }
     }

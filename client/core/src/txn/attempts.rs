@@ -39,13 +39,13 @@ impl<C: Cluster> Attempts<C> {
     }
 
     /// Begins the next attempt.
-    pub async fn begin(&mut self) -> Result<Transaction<C>> {
+    pub(super) async fn begin(&mut self) -> Result<Transaction<C>> {
         let mut txn = self.client.begin(self.mode).await?;
         txn.task_id = *self.first_ts.get_or_insert(txn.start_ts());
         Ok(txn)
     }
 
-    /// Like [`begin`](Self::begin), but a pessimistic attempt has the guarantees of an optimistic one.
+    /// Begins the next attempt, which has the guarantees of an optimistic transaction even in the pessimistic mode.
     ///
     /// After a conflict it first takes the previous attempt's locks, or every wait for a busy key would outdate its
     /// snapshot. It keeps their order, by which the application may avoid deadlocks.
@@ -65,8 +65,22 @@ impl<C: Cluster> Attempts<C> {
         }
     }
 
+    /// Commits a strict attempt if the application's work has succeeded and none of its calls has had a `failure`, and
+    /// otherwise rolls it back. Returns whether the result of the work stands; if not, another attempt must follow.
+    pub async fn finish_strict(&mut self, txn: Transaction<C>, is_ok: bool, failure: Option<Error>) -> Result<bool> {
+        let cause = match failure {
+            None if is_ok => return self.commit(txn).await,
+            // The application's error must not rest on values that never existed together.
+            None => txn.check_early_locks().await.err(),
+            Some(failure) => (is_ok || failure.is_retryable()).then_some(failure),
+        };
+        self.roll_back(txn).await;
+        let Some(cause) = cause else { return Ok(true) };
+        self.back_off(cause).await.map(|()| false)
+    }
+
     /// Commits an attempt. Returns `false`, after the backoff, if another must follow.
-    pub async fn commit(&mut self, mut txn: Transaction<C>) -> Result<bool> {
+    pub(super) async fn commit(&mut self, mut txn: Transaction<C>) -> Result<bool> {
         let Err(error) = txn.try_commit().await else { return Ok(true) };
         self.previous_locks = std::mem::take(&mut txn.lock_order);
         if !txn.has_lost_in_one_phase || self.immediate_retries == 0 {
@@ -80,13 +94,13 @@ impl<C: Cluster> Attempts<C> {
     }
 
     /// Rolls an attempt back. After the timeout, that continues in the background.
-    pub async fn roll_back(&mut self, mut txn: Transaction<C>) {
+    pub(super) async fn roll_back(&mut self, mut txn: Transaction<C>) {
         self.previous_locks = std::mem::take(&mut txn.lock_order);
         self.budget.clean_up(&**self.client.sender.cluster(), Box::pin(txn.rollback())).await;
     }
 
     /// Waits for the next attempt, or fails if `error` or the timeout permits none.
-    pub async fn back_off(&mut self, error: Error) -> Result<()> {
+    pub(super) async fn back_off(&mut self, error: Error) -> Result<()> {
         if !error.is_retryable() {
             return Err(error);
         }

@@ -107,8 +107,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// Fails with [`Error::Conflict`] if the snapshot may have moved past a write to a key whose lock was lost.
     /// A commit detects that too.
-    #[doc(hidden)]
-    pub async fn check_early_locks(&self) -> Result<()> {
+    pub(super) async fn check_early_locks(&self) -> Result<()> {
         let early = self.lock_order.partition_point(|(_, ts)| *ts < self.read_ts());
         for (key, ts) in &self.lock_order[..early] {
             self.verify(vec![key.clone()], *ts, &mut self.sender().budget()).await?;

@@ -14,8 +14,8 @@ use client_core::txn::Mode;
 use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Result, Sender, TxnClient, Unreachable};
 use futures_util::TryStreamExt;
 use proto::errorpb;
+use proto::kvrpcpb::{CheckTxnStatusResponse, KvPair, LockInfo, PessimisticLockResponse, ScanResponse};
 use proto::kvrpcpb::{CommitResponse, GetResponse, KeyError, PrewriteResponse, RawCasResponse, RawPutResponse};
-use proto::kvrpcpb::{KvPair, LockInfo, ScanResponse};
 use proto::metapb::{Peer, Region};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -45,6 +45,8 @@ struct State {
     /// The rolled-back transactions that have left one lock each, and how many of these a scan's response reports.
     dead_transactions: u64,
     locks_per_response: usize,
+    /// A live transaction holds every key, and this is the total time for which lock requests have been queued.
+    queued: Option<Duration>,
     has_sessions: bool,
     stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
@@ -92,6 +94,15 @@ impl State {
                 let left = (1..=self.dead_transactions).filter(|start_ts| !passed.contains(start_ts));
                 let pairs = left.take(self.locks_per_response).map(locked_by).collect();
                 (false, Response::Scan(ScanResponse { pairs, ..Default::default() }))
+            }
+            Request::CheckTxnStatus(_) if self.queued.is_some() => {
+                (false, Response::CheckTxnStatus(CheckTxnStatusResponse { lock_ttl: 3000, ..Default::default() }))
+            }
+            Request::PessimisticLock(lock) if self.queued.is_some() => {
+                let wait = Duration::from_millis(lock.wait_timeout.try_into().unwrap_or(0));
+                (self.queued, self.busy_until) = (self.queued.map(|total| total + wait), self.busy_until + wait);
+                let errors = vec![*locked_by(7).error.unwrap()];
+                (false, Response::PessimisticLock(PessimisticLockResponse { errors, ..Default::default() }))
             }
             Request::CheckTxnStatus(_) => (false, Response::CheckTxnStatus(Default::default())),
             Request::PessimisticLock(_) => (false, Response::PessimisticLock(Default::default())),
@@ -214,6 +225,7 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
         "replica get" => transactions.clone().reading_from(Replica::Nearest).snapshot_at(1).get("k").await.map(drop),
         "scan" => transactions.snapshot_at(1).scan_pages(..).try_collect::<Vec<_>>().await.map(drop),
         "scan keys" => transactions.snapshot_at(1000).scan_keys(..).try_collect::<Vec<_>>().await.map(drop),
+        "lock" => transactions.begin(Mode::PESSIMISTIC).await?.lock(["k"]).await.map(drop),
         "one phase" => write(Mode::OPTIMISTIC).await,
         "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
         "one commit" | "one commit in two phases" => {
@@ -302,6 +314,16 @@ fn a_scan_gets_a_new_timeout_only_for_passing_many_dead_transactions_at_once() {
     let dead = || State { dead_transactions: 320, service_time: SECOND / 10, ..Default::default() };
     let results = [16, 15].map(|locks_per_response| run("scan keys", State { locks_per_response, ..dead() }).0);
     assert!(matches!(results, [Ok(()), Err(Error::TimedOut { .. })]), "{results:?}");
+}
+
+/// Stores detect a deadlock only while its requests are queued together, which this ensures for two of them.
+#[test]
+fn a_blocked_lock_request_is_queued_most_of_the_time_on_fast_and_slow_links() {
+    for service_time in [1, 30, 100, 300].map(Duration::from_millis) {
+        let (result, state) = run("lock", State { queued: Some(Duration::ZERO), service_time, ..Default::default() });
+        assert!(matches!(result, Err(Error::TimedOut { .. })), "{result:?}");
+        assert!(state.queued > Some(state.now / 2), "{service_time:?}: {:?} of {:?}", state.queued, state.now);
+    }
 }
 
 #[test]

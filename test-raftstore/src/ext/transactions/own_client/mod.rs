@@ -6,7 +6,7 @@
 //! | `world.rs` | the simulation as the client sees it | |
 //! | `process.rs` | starts a client, cancels its calls, kills it | |
 //! | `bank.rs` | moves money, beside the official clients | those of the workload |
-//! | `program.rs` | calls the transactional API in any order | C-OWN, C-SCAN, C-INSERT, and snapshot isolation |
+//! | `program.rs`, `model.rs` | calls the transactional API in any order | C-OWN, C-SCAN, C-INSERT, and snapshot isolation |
 //! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | LINEARIZABLE |
 //! | `collector.rs` | resolves locks and collects garbage | G-LOCKS, G-SAFE-POINT |
 //! | `archive.rs` | flashes back and destroys keys of its own | M-FLASHBACK, M-DESTROY |
@@ -27,6 +27,7 @@ mod bank;
 pub(super) mod bulk;
 mod collector;
 mod ledger;
+mod model;
 mod outsider;
 mod process;
 pub(crate) mod program;
