@@ -8,14 +8,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client_core::feed::shared::FeedId;
-use client_core::{Error, Result, Sender};
+use client_core::{Error, Result};
 use kv_types::timestamp::timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::Client;
 use crate::maintenance::Maintenance;
-use crate::stores::Stores;
 
 const RENEW_EVERY: Duration = Duration::from_secs(10);
 /// The time for one update of a service safe point.
@@ -102,7 +101,7 @@ impl Holders {
 impl SharedHold {
     pub(super) fn start(client: &Client) -> Self {
         let ((holders, changes), (report, updated)) = (watch::channel(Holders::default()), watch::channel(0));
-        tokio::spawn(keep_updated(maintenance(client), client.sender().clone(), changes, report));
+        tokio::spawn(keep_updated(maintenance(client), changes, report));
         Self { holders, updated }
     }
 
@@ -126,12 +125,7 @@ impl SharedHold {
     }
 }
 
-async fn keep_updated(
-    maintenance: Maintenance,
-    sender: Sender<Stores>,
-    mut holders: watch::Receiver<Holders>,
-    updated: watch::Sender<u64>,
-) {
+async fn keep_updated(maintenance: Maintenance, mut holders: watch::Receiver<Holders>, updated: watch::Sender<u64>) {
     let (service, mut may_exist) = (service_name(&format!("{:016x}", rand::random::<u64>())), false);
     while !matches!(tokio::time::timeout(RENEW_EVERY, holders.changed()).await, Ok(Err(_))) {
         let (oldest, version) = {
@@ -141,12 +135,7 @@ async fn keep_updated(
         if let Some(ts) = oldest {
             may_exist = true;
             // A feed that GC has passed must not cost the others their hold. A failure is retried at the next renewal.
-            if let Err(Error::Refused(_)) = maintenance.hold_remaining(&service, ts, UNNAMED_TTL).await
-                && let Ok(now) = sender.timestamp(&mut sender.budget()).await
-            {
-                // The scheduler rejects a hold in the future, and would keep that of a closed feed.
-                let _failed = maintenance.hold_remaining(&service, ts.min(now), UNNAMED_TTL).await;
-            }
+            let _failed = maintenance.hold_remaining(&service, ts, UNNAMED_TTL).await;
         } else if may_exist {
             may_exist = maintenance.release(&service).await.is_err();
         }

@@ -154,11 +154,13 @@ impl<C: SafePoints> Maintenance<C> {
         }
     }
 
-    /// Like [`hold`](Self::hold), but if GC has passed `ts`, holds all the history that remains.
+    /// Like [`hold`](Self::hold), but if GC has passed `ts`, holds all the history that remains. If `ts` is in the
+    /// future, it holds from now on.
     ///
     /// # Errors
     /// Those of [`hold`](Self::hold).
     pub async fn hold_remaining(&self, service: &str, ts: u64, ttl: Duration) -> Result<()> {
+        let ts = ts.min(self.sender.timestamp(&mut self.sender.budget()).await?);
         match self.update_service(service, ts, ttl.max(Duration::from_secs(1))).await? {
             minimum if minimum > ts => self.hold(service, minimum, ttl).await,
             _ => Ok(()),

@@ -160,17 +160,25 @@ impl<C: Cluster> SharedFeeds<C> {
 
     /// Distributes a store's message to the feeds that it concerns.
     pub fn receive(&mut self, ChangeDataEvent { events, resolved_ts }: ChangeDataEvent) {
+        let mut limit = usize::MAX;
         for event in events {
+            limit = limit.min(self.buffer_limit(event.request_id));
             self.dispatch(event.request_id, ChangeDataEvent { events: vec![event], resolved_ts: None });
         }
         if let Some(resolved) = &resolved_ts {
             self.dispatch(resolved.request_id, ChangeDataEvent { events: Vec::new(), resolved_ts });
         }
+        // Once for each message, because these loops visit every feed.
+        while self.usage.buffered > limit && self.shrink_largest_buffer() {}
         while self.usage.read_ahead > self.read_ahead_limit
             && let Some((id, _)) = self.members.iter().max_by_key(|(_, member)| member.usage.read_ahead)
         {
             self.stop(*id, Phase::Suspended);
         }
+    }
+
+    fn buffer_limit(&self, request_id: u64) -> usize {
+        self.streams.route(request_id).map_or(usize::MAX, |route| self.members[&route.feed].feed.buffer.limit)
     }
 
     /// Handles one event, or the resolved timestamp, of one subscription.
@@ -182,7 +190,6 @@ impl<C: Cluster> SharedFeeds<C> {
             Some(event::Event::Entries(rows)) => member.on_rows(request_id, &rows.entries, self.sender.cluster().now()),
             Some(event::Event::ResolvedTs(_)) | None => {}
         }
-        let limit = member.feed.buffer.limit;
         if let Some(lost) = member.feed.take(message).pop() {
             self.wakeups.extend(self.streams.cancel(request_id).into_iter().chain([Wakeup::Locate(id)]));
             let (start, failure) = (lost.start.clone(), status::describe(&lost));
@@ -192,7 +199,6 @@ impl<C: Cluster> SharedFeeds<C> {
             }
         }
         self.advance(id);
-        while self.usage.buffered > limit && self.shrink_largest_buffer() {}
     }
 
     /// Discards changes of the feed with the most, so that its backlog makes no other feed scan again. Returns whether
