@@ -48,8 +48,8 @@ impl Plan {
         let (summary, remarks) = plan.check_rows(is_raw).map_err(|error| reading.explain(&plan.source, error))?;
         plan.source.check_unchanged()?;
         plan.summary = summary;
-        let Remarks { comments, unquoted, padded, odd, ignored, null, bytea, cut } = remarks;
-        plan.notes.extend([comments, unquoted, padded, odd, ignored, null, bytea].into_iter().flatten());
+        let Remarks { comments, unquoted, padded, odd, ignored, null, escape, bytea, cut } = remarks;
+        plan.notes.extend([comments, unquoted, padded, odd, ignored, null, escape, bytea].into_iter().flatten());
         plan.warnings.extend(cut);
         Ok(plan)
     }
@@ -62,12 +62,16 @@ impl Plan {
         let (mut summary, mut remarks) = (Summary::default(), Remarks::default());
         let (mut rows, mut digest) = (self.syntax.rows(&self.source), crc64fast::Digest::new());
         let (csv_remedy, mut last_key) = (postgres::csv_remedy(&self.syntax), None);
+        let text_remedy = postgres::text_remedy(&self.syntax).filter(|_| matches!(self.decoding, Decoding::Literal));
         while let Some(row) = rows.read()? {
             let entry = row.to_entry(self.decoding).and_then(|entry| self.check(entry, is_raw));
             let entry = entry.map_err(|reason| self.source.error(row.line, reason))?;
             self.remark(&row, &mut remarks);
             if let Some(remedy) = &csv_remedy {
-                remarks.compare_with_postgres(&row, &entry, remedy);
+                remarks.compare_with_postgres_csv(&row, &entry, remedy);
+            }
+            if let Some(remedy) = &text_remedy {
+                remarks.compare_with_postgres_text(&row, remedy);
             }
             last_key = Some(entry.key.clone());
             for number in [entry.key.len() as u64, entry.value.len() as u64, entry.expires_at.unwrap_or(u64::MAX)] {
@@ -111,7 +115,7 @@ impl Plan {
     }
 
     /// Notes the first row of each kind that is valid, but perhaps not what its author meant.
-    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, null, bytea, .. }: &mut Remarks) {
+    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, bytea, .. }: &mut Remarks) {
         let (line, is_table) = (row.line, self.syntax.layout.is_some());
         if let (None, Some(field)) = (&unquoted, &row.unquoted_field) {
             *unquoted = Some(format!("line {line}: removing the quotes of {field}; --no-quotes keeps them as text"));
@@ -120,10 +124,6 @@ impl Plan {
             let remedy = "if they are CSV quoting, pass --format postgres-csv --delimiter tab";
             let text = row.texts().find(|text| postgres::is_quoted(text)).map(excerpt);
             *unquoted = text.map(|text| format!("line {line}: keeping the quotes of {text}; {remedy}"));
-        }
-        if null.is_none() && row.value == postgres::NULL {
-            *null = postgres::text_remedy(&self.syntax)
-                .map(|remedy| format!("line {line}: keeping {} as text; {remedy}", excerpt(&row.value)));
         }
         if bytea.is_none() && !self.syntax.options.no_bytea {
             let kept = row.texts().enumerate().find(|(column, text)| self.decoding.keeps_bytea(text, *column));
@@ -158,13 +158,24 @@ struct Remarks {
     odd: Option<String>,
     ignored: Option<String>,
     null: Option<String>,
+    escape: Option<String>,
     bytea: Option<String>,
     cut: Option<String>,
 }
 
 impl Remarks {
+    /// Notes a row of a plain table that would mean something else in PostgreSQL's text format.
+    fn compare_with_postgres_text(&mut self, row: &Row, remedy: &str) {
+        if self.escape.is_none()
+            && let Some(text) = row.texts().find(|text| postgres::seems_escaped(text))
+        {
+            let (line, text) = (row.line, excerpt(text));
+            self.escape = Some(format!("line {line}: keeping {text} as text; if PostgreSQL has escaped it, {remedy}"));
+        }
+    }
+
     /// Notes a row of a plain table that would mean something else in PostgreSQL's CSV.
-    fn compare_with_postgres(&mut self, row: &Row, entry: &Entry, remedy: &str) {
+    fn compare_with_postgres_csv(&mut self, row: &Row, entry: &Entry, remedy: &str) {
         let line = row.line;
         if self.null.is_none() && row.is_omitted {
             self.null = Some(format!("line {line}: the value is empty; if it is a NULL in PostgreSQL's CSV, {remedy}"));

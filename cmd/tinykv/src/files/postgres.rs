@@ -160,9 +160,17 @@ pub fn is_null(record: &Record, column: usize, dialect: Dialect) -> bool {
 /// How to read a plain table as PostgreSQL's text, if its delimiter has kept that from being detected.
 pub fn text_remedy(syntax: &Syntax) -> Option<String> {
     let Dialect { delimiter, is_postgres, .. } = syntax.layout.as_ref()?.dialect;
-    (delimiter != '\t' && !is_postgres).then(|| {
-        format!("if it is PostgreSQL's NULL, pass --format postgres --delimiter {}", delimiter_argument(delimiter))
-    })
+    (delimiter != '\t' && !is_postgres && syntax.options.backslashes.is_none())
+        .then(|| format!("pass --format postgres --delimiter {}", delimiter_argument(delimiter)))
+}
+
+/// Whether a field is a NULL of the text format or has its escapes, and is neither a Windows path nor JSON.
+pub fn seems_escaped(field: &str) -> bool {
+    let mut survey = Survey::default();
+    field.contains('\\')
+        && survey.add(0, field).is_some()
+        && survey.plain.is_none()
+        && (survey.marker.is_some() || survey.escape.is_some())
 }
 
 /// How to read a plain table as PostgreSQL's CSV, if it could be that.
