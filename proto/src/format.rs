@@ -24,8 +24,11 @@ pub const SIXTH: u32 = 6;
 /// The format in which regions keep the sessions of clients, and apply a raw write with an id at most once.
 pub const WRITE_SESSIONS: u32 = 7;
 
+/// The format in which schedulers write a large revision of the etcd API in pieces.
+pub const ETCD_PIECES: u32 = 8;
+
 /// The format of this version.
-pub const CURRENT: u32 = WRITE_SESSIONS;
+pub const CURRENT: u32 = ETCD_PIECES;
 
 const MARKER: &str = "+format.";
 

@@ -1,6 +1,6 @@
-//! A write batch whose large changes stay encoded until it is written.
+//! A write batch in which a large snapshot stays encoded until it is written.
 //!
-//! One change can have a million keys. Decoding, copying and freeing them under the member's mutex would stop its
+//! A snapshot can have a million keys. Decoding, copying and freeing them under the member's mutex would stop its
 //! heartbeats. Owner: an [`Update`](super::log::Update). Invariant: the writes keep their order.
 
 use std::ops::{Deref, DerefMut};
@@ -12,7 +12,7 @@ use super::change;
 
 const MAX_DECODED_BYTES: usize = 64 << 10;
 
-/// It dereferences to the writes after the last encoded change.
+/// It dereferences to the writes after the last encoded snapshot.
 #[derive(Clone, Default)]
 pub(crate) struct LazyBatch {
     /// Each with the writes before it.
@@ -21,7 +21,7 @@ pub(crate) struct LazyBatch {
 }
 
 impl LazyBatch {
-    pub(super) fn add_change(&mut self, data: Bytes) -> Result<(), prost::DecodeError> {
+    pub(super) fn add_snapshot(&mut self, data: Bytes) -> Result<(), prost::DecodeError> {
         if data.len() <= MAX_DECODED_BYTES {
             return change::add_to(&mut self.tail, data);
         }
@@ -29,7 +29,7 @@ impl LazyBatch {
         Ok(())
     }
 
-    pub(super) fn has_encoded_changes(&self) -> bool {
+    pub(super) fn has_encoded_snapshot(&self) -> bool {
         !self.encoded.is_empty()
     }
 
@@ -38,7 +38,7 @@ impl LazyBatch {
         for (before, data) in self.encoded {
             batch.append(before);
             change::add_to(&mut batch, data).map_err(|error| storage::Error::Corrupted {
-                message: format!("scheduler log: cannot decode an entry or a snapshot: {error}"),
+                message: format!("scheduler log: cannot decode a snapshot: {error}"),
             })?;
         }
         batch.append(self.tail);
@@ -67,12 +67,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_changes_stay_encoded_and_keep_their_place() {
+    fn large_snapshots_stay_encoded_and_keep_their_place() {
         let (mut lazy, mut expected) = (LazyBatch::default(), WriteBatch::new());
         for size in [1, MAX_DECODED_BYTES, 2, MAX_DECODED_BYTES + 1, 3] {
             let mut put = WriteBatch::new();
             put.put(Cf::Default, "key", vec![0; size]);
-            lazy.add_change(change::encode(put.clone()).unwrap()).unwrap();
+            lazy.add_snapshot(change::encode(put.clone()).unwrap()).unwrap();
             expected.append(put);
         }
         assert_eq!(lazy.encoded.len(), 2);

@@ -247,7 +247,7 @@ impl Update {
     pub(super) fn restore(&mut self, snapshot: &Snapshot) -> Result<(), prost::DecodeError> {
         let SnapshotMetadata { conf_state, index, term } = snapshot.metadata.clone().unwrap_or_default();
         self.batch.delete_range(Cf::Default, Bytes::new(), Bytes::new());
-        self.batch.add_change(snapshot.data.clone())?;
+        self.batch.add_snapshot(snapshot.data.clone())?;
         self.batch.delete_range(Cf::Raft, ENTRIES, end_of_entries());
         (self.next.truncated, self.next.last) = (Truncated { index, term }, index);
         self.next.terms = Terms::default();
@@ -287,14 +287,14 @@ impl Update {
     }
 
     /// The writes to the state.
-    pub(super) fn state(&mut self) -> &mut LazyBatch {
+    pub(super) fn state(&mut self) -> &mut WriteBatch {
         &mut self.batch
     }
 
     /// Whether it may change the members or their addresses.
     pub(super) fn changes_members(&self) -> bool {
         let is_member = |key: &Bytes| key.is_empty() || key.starts_with(MEMBERS);
-        self.batch.has_encoded_changes()
+        self.batch.has_encoded_snapshot()
             || self.batch.ops().iter().any(|op| op.cf() == Cf::Default && is_member(op.key()))
     }
 }

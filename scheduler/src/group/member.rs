@@ -380,7 +380,7 @@ impl<E: Engine> Member<E> {
                     session.lease_until_ms = 0; // others may decide now
                 }
             }
-        } else if let Err(error) = update.state().add_change(entry.data.clone()) {
+        } else if let Err(error) = change::add_to(update.state(), entry.data.clone()) {
             error!(self.logger, "skipped a log entry that cannot be decoded";
                 "index" => entry.index, "error" => %error);
         }

@@ -28,6 +28,7 @@
 //! | `etcd/version/` + revision and place in it | a version of a key of `ext::etcd` |
 //! | `etcd/lease/` + id | a lease of it |
 //! | `etcd/compacted` | u64, the revision up to which it is compacted |
+//! | `etcd/open_revision` | u64, a revision that is only partly written |
 //!
 //! All writes go through [`Records::commit`], and from there through the log of the schedulers' group.
 
@@ -65,6 +66,7 @@ pub(crate) const MEMBERS: &[u8] = b"member/";
 pub(crate) const ETCD_VERSIONS: &[u8] = b"etcd/version/";
 pub(crate) const ETCD_LEASES: &[u8] = b"etcd/lease/";
 pub(crate) const ETCD_COMPACTED: &[u8] = b"etcd/compacted";
+pub(crate) const ETCD_OPEN_REVISION: &[u8] = b"etcd/open_revision";
 
 /// The engine, seen as the scheduler's records.
 #[derive(Clone)]
@@ -110,16 +112,6 @@ impl<E: Engine> Records<E> {
         let empty = !cursor.valid();
         cursor.status()?;
         Ok(empty)
-    }
-
-    /// The message with the largest key that starts with `prefix`.
-    pub(crate) fn load_last<M: Message + Default>(&self, prefix: &'static [u8]) -> Result<Option<M>> {
-        let mut cursor = self.engine.cursor(Cf::Default, Some(prefix), Some(&end_of(prefix)))?;
-        cursor.seek_to_last();
-        let last = cursor.valid().then(|| M::decode(cursor.value()));
-        let last = last.transpose().map_err(|error| corrupted(cursor.key(), &error.to_string()));
-        cursor.status()?;
-        last
     }
 
     /// All messages whose keys start with `prefix`, in key order.

@@ -7,6 +7,7 @@ use proto::etcdserverpb::{
     AlarmRequest, AlarmType, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, StatusResponse,
     TxnRequest, request_op,
 };
+use proto::featurepb::StoreReport;
 use proto::healthpb::Problem;
 use tonic::Code;
 
@@ -145,6 +146,9 @@ async fn the_largest_quota_is_copied_to_a_new_member_whatever_its_own_and_surviv
 async fn the_largest_deletion_and_its_compactions_cause_no_election() {
     const KEYS: i64 = 900_000;
     let group = Group::start_with(quota(256)).await;
+    // A store's report raises the cluster format.
+    let report = StoreReport { store_id: 1, format: proto::format::CURRENT, ..Default::default() };
+    assert_eq!(group.client().await.report_store(report).await.unwrap().format, proto::format::CURRENT);
     let mut kv = KvClient::connect(group.url(group.leader().await)).await.unwrap();
     let put = |number: i64| PutRequest { key: format!("{number:032}").into(), ..Default::default() };
     let mut term = 0;

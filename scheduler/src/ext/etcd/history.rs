@@ -13,7 +13,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::{Event, KeyValue, event::EventType};
 
 /// What a version takes in memory beside its key and its value, roughly.
-const VERSION_BYTES: usize = 250;
+pub(super) const VERSION_BYTES: usize = 250;
 
 /// Keys of a request.
 pub(crate) type Keys = (Bound<Bytes>, Bound<Bytes>);
@@ -50,7 +50,7 @@ impl Version {
         self.kv.version == 0
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         VERSION_BYTES + self.kv.key.len() + self.kv.value.len()
     }
 }

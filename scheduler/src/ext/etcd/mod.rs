@@ -5,6 +5,7 @@
 //! which shares only the engine with the rest of the scheduler.
 //!
 //! - `history.rs`: the keys with their versions, all of them in memory;
+//! - `versions.rs`: how they are stored;
 //! - `transaction.rs`: what a request reads and changes;
 //! - `leases.rs`, `watch.rs`: leases and watches;
 //! - `backlog.rs`: compacted changes that running watches may not have read yet;
@@ -22,6 +23,7 @@ mod refusal;
 mod serializable;
 mod transaction;
 mod usage;
+mod versions;
 mod watch;
 
 use bytes::Bytes;
@@ -35,11 +37,12 @@ use proto::etcdserverpb::{
 use storage::{Cf, Durability, Engine, WriteBatch};
 
 use self::backlog::Backlog;
-use self::history::{History, Position, Version};
+use self::history::{History, Version};
 use self::leases::{Grant, Leases};
 use self::transaction::{Transaction, header};
+use self::versions::VersionWriter;
 use crate::state::Result;
-use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records, key_of, put_message, put_u64};
+use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, Records, key_of, put_message};
 
 pub use self::refusal::Refusal;
 pub use self::serializable::SerializableReader;
@@ -74,6 +77,7 @@ const RECENT_REVISIONS: i64 = 512;
 /// The keys and leases. Times are milliseconds of a monotonic clock.
 pub struct Etcd<E> {
     records: Records<E>,
+    writer: VersionWriter<E>,
     history: History,
     backlog: Backlog,
     leases: Leases,
@@ -89,9 +93,9 @@ impl<E: Engine> Etcd<E> {
     /// # Errors
     /// A disk that fails, or whose records cannot be read.
     pub fn open(engine: E, now_ms: u64) -> Result<Self> {
-        let records = Records::new(engine);
+        let records = Records::new(engine.clone());
         let compacted = records.load_u64(ETCD_COMPACTED)?.unwrap_or(0) as i64;
-        let history = History::load(records.load_all(ETCD_VERSIONS)?, compacted);
+        let history = History::load(versions::load_from(&engine, 0)?, compacted);
         let mut leases = Leases::default();
         records.load_all(ETCD_LEASES)?.into_iter().for_each(|grant| leases.add(grant, now_ms));
         for kv in history.range(history::keys(&Bytes::new(), &Bytes::from_static(&[0])), i64::MAX) {
@@ -99,6 +103,7 @@ impl<E: Engine> Etcd<E> {
         }
         Ok(Self {
             records,
+            writer: VersionWriter::new(engine),
             history,
             backlog: Backlog::new(compacted),
             leases,
@@ -116,6 +121,12 @@ impl<E: Engine> Etcd<E> {
     #[cfg(feature = "shell")]
     pub(crate) fn with_quota(self, quota: usize) -> Self {
         Self { quota, ..self }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_piece_bytes(mut self, bytes: usize) -> Self {
+        self.writer.piece_bytes = bytes;
+        self
     }
 
     #[cfg(feature = "shell")]
@@ -206,19 +217,14 @@ impl<E: Engine> Etcd<E> {
     }
 
     /// Makes the open changes durable.
-    fn seal(&mut self, mut batch: WriteBatch) -> Result<()> {
+    fn seal(&mut self, batch: WriteBatch) -> Result<()> {
         if self.history.has_outgrown(|sizes| sizes.live, self.quota)
             || self.history.has_outgrown(|sizes| sizes.reserved, MAX_RESERVED_BYTES)
             || self.history.has_outgrown(|sizes| sizes.deleted_ranges, MAX_DELETED_RANGES_BYTES)
         {
             return Err(Refusal::NoSpace.into());
         }
-        for (version, _) in self.history.open_changes() {
-            put_message(&mut batch, version_key(version.position()), version);
-        }
-        if !batch.is_empty() {
-            self.records.commit(batch, Durability::Sync)?;
-        }
+        self.writer.write(&Vec::from_iter(self.history.open_changes().map(|(version, _)| version)), batch)?;
         for (version, before) in self.history.open_changes() {
             self.leases.follow(before, &version.kv);
         }
@@ -240,15 +246,19 @@ impl<E: Engine> Etcd<E> {
         Ok(())
     }
 
+    /// Deletes each key's older versions first, so an interruption only leaves work for the next compaction.
     fn compact_to(&mut self, revision: i64) -> Result<()> {
         let obsolete = self.history.obsolete(revision);
-        let mut batch = WriteBatch::new();
-        obsolete.iter().for_each(|position| batch.delete(Cf::Default, version_key(*position)));
-        put_u64(&mut batch, ETCD_COMPACTED, revision as u64);
-        self.records.commit(batch, Durability::Sync)?;
+        let mut pieces = obsolete.chunks(self.writer.deletions_per_piece());
+        let first = pieces.next().unwrap_or_default();
+        self.writer.compact(revision, first)?;
         let all = history::keys(&Bytes::new(), &Bytes::from_static(&[0]));
         self.backlog.save(self.history.events(&all, self.history.compacted(), usize::MAX).0, revision);
-        self.history.compact(revision, &obsolete);
+        self.history.compact(revision, first);
+        for piece in pieces {
+            self.writer.compact(revision, piece)?;
+            self.history.compact(revision, piece);
+        }
         Ok(())
     }
 
@@ -345,8 +355,7 @@ impl<E: Engine> Etcd<E> {
 /// # Errors
 /// As [`Etcd::open`].
 pub fn newest_revision<E: Engine>(engine: E) -> Result<i64> {
-    let newest: Option<Version> = Records::new(engine).load_last(ETCD_VERSIONS)?;
-    Ok(newest.map_or(1, |version| version.kv.mod_revision))
+    Ok(versions::load_newest(&engine.snapshot())?.map_or(1, |version| version.kv.mod_revision))
 }
 
 /// Adds the first keys to the state of a new scheduler, as one revision.
@@ -354,13 +363,8 @@ pub(super) fn put_initial(batch: &mut WriteBatch, pairs: impl IntoIterator<Item 
     for ((key, value), place) in pairs.into_iter().zip(0..) {
         // As in etcd, the empty store has revision 1.
         let kv = KeyValue { key, value, create_revision: 2, mod_revision: 2, version: 1, lease: 0 };
-        let version = Version { kv, place };
-        put_message(batch, version_key(version.position()), &version);
+        versions::put_versions(batch, &[&Version { kv, place }]);
     }
-}
-
-fn version_key((revision, place): Position) -> Bytes {
-    [ETCD_VERSIONS, &revision.to_be_bytes(), &place.to_be_bytes()].concat().into()
 }
 
 fn lease_key(id: i64) -> Bytes {

@@ -4,15 +4,14 @@
 //! history is the one in that snapshot. Between two compactions versions are only appended, so it reads only the new
 //! ones.
 
-use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse};
-use storage::{Cf, Cursor, Reader};
+use storage::Reader;
 
-use super::history::{History, Version};
+use super::history::History;
 use super::leases::Leases;
 use super::transaction::{self, Transaction};
-use super::version_key;
+use super::versions::{load_from, number};
 use crate::state::records::{ETCD_COMPACTED, GC_SAFE_POINT};
 use crate::state::{Error, Result};
 
@@ -46,11 +45,11 @@ impl SerializableReader {
     pub fn catch_up(&mut self, snapshot: &impl Reader) -> Result<()> {
         let compacted = number(snapshot, ETCD_COMPACTED)? as i64;
         if compacted == self.history.compacted() {
-            self.history.append(versions_from(snapshot, self.history.revision() + 1)?);
+            self.history.append(load_from(snapshot, self.history.revision() + 1)?);
         } else {
             // Not both histories in memory at a time.
             *self = Self::default();
-            self.history = History::load(versions_from(snapshot, 0)?, compacted);
+            self.history = History::load(load_from(snapshot, 0)?, compacted);
         }
         self.gc_safe_point = number(snapshot, GC_SAFE_POINT)?;
         Ok(())
@@ -81,27 +80,4 @@ impl SerializableReader {
         transaction::check(request)?;
         Ok(Transaction { history: &mut self.history, leases: &Leases::default(), room }.txn(request)?)
     }
-}
-
-fn number(snapshot: &impl Reader, key: &[u8]) -> Result<u64> {
-    let Some(value) = snapshot.get(Cf::Default, key)? else { return Ok(0) };
-    Ok(u64::from_be_bytes(value.as_ref().try_into().map_err(|error| corrupted(key, error))?))
-}
-
-fn versions_from(snapshot: &impl Reader, revision: i64) -> Result<Vec<Version>> {
-    let (start, end) = (version_key((revision, 0)), version_key((i64::MAX, u32::MAX)));
-    let mut cursor = snapshot.cursor(Cf::Default, Some(&start), Some(&end))?;
-    cursor.seek_to_first();
-    let mut versions = Vec::new();
-    while cursor.valid() {
-        versions.push(Version::decode(cursor.value()).map_err(|error| corrupted(cursor.key(), error))?);
-        cursor.next();
-    }
-    cursor.status()?;
-    Ok(versions)
-}
-
-fn corrupted(key: &[u8], cause: impl std::fmt::Display) -> Error {
-    let message = format!("scheduler record {}: {cause}", key.escape_ascii());
-    Error::Storage(storage::Error::Corrupted { message })
 }

@@ -50,7 +50,7 @@ fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::CURRENT, true));
     assert!(!problems(&cluster).contains("upgrade"));
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 1, but the cluster has format 7"), "{error}");
+    assert!(error.contains("store 4 supports data format 1, but the cluster has format 8"), "{error}");
     cluster.report_store(report(4)).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
 }
@@ -106,14 +106,14 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::SECOND, true));
     cluster.require_format(format::SECOND, "keyspaces").unwrap();
     let error = cluster.require_format(format::CURRENT, "merges").unwrap_err().to_string();
-    assert!(error.contains("need data format 7, but the cluster has format 2; upgrade or remove store 3"), "{error}");
+    assert!(error.contains("need data format 8, but the cluster has format 2; upgrade or remove store 3"), "{error}");
     assert!(problems(&cluster).contains("incomplete: region merges are off"));
 
     cluster.report_store(report(3)).unwrap();
     cluster.require_format(format::CURRENT, "merges").unwrap();
     cluster.report_store(second(4)).unwrap();
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 2, but the cluster has format 7"), "{error}");
+    assert!(error.contains("store 4 supports data format 2, but the cluster has format 8"), "{error}");
 }
 
 #[test]
@@ -122,6 +122,7 @@ fn an_incomplete_upgrade_names_what_the_cluster_format_lacks() {
         (format::THIRD, "a scheduler recovery would discard all history"),
         (format::FOURTH, "reads of often locked keys stay slow"),
         (format::SIXTH, "a resent raw write can be applied twice"),
+        (format::WRITE_SESSIONS, "a large etcd deletion can stall the schedulers"),
     ] {
         let mut cluster = bootstrapped(&MemEngine::new());
         cluster.start_store(&Store { start_timestamp: 7, ..store(3) }, 0).unwrap();

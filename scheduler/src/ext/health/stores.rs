@@ -87,7 +87,10 @@ impl<E: Engine> Cluster<E> {
                     "a scheduler recovery would discard all history"
                 }
                 false if self.cluster_format() < proto::format::SIXTH => "reads of often locked keys stay slow",
-                false => "a resent raw write can be applied twice",
+                false if self.cluster_format() < proto::format::WRITE_SESSIONS => {
+                    "a resent raw write can be applied twice"
+                }
+                false => "a large etcd deletion can stall the schedulers",
             };
             problems.push(HealthProblem::new(
                 Kind::UpgradeIncomplete,

@@ -1,5 +1,5 @@
 //! The small etcd on several schedulers under faults: no acknowledged write is lost, revisions only grow, followers miss nothing, and of two clients
-//! that want to own something at most one does.
+//! that want to own something at most one does. A revision that is written in pieces is seen whole, or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -8,24 +8,41 @@ use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest,
+    Compare, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
+    WatchCreateRequest,
 };
 use rand::RngExt;
-use storage::MemEngine;
+use storage::{Durability, Engine, MemEngine, WriteBatch};
 
 use super::faults::{disturb, heal};
 use super::world::{Door, World};
-use crate::ext::etcd::{Etcd, News, Watch};
-use crate::group::Replicated;
+use crate::ext::etcd::{Etcd, News, SerializableReader, Watch};
+use crate::group::{Proposer, Replicated};
 use crate::state::Result;
+use crate::state::records::{ETCD_OPEN_REVISION, FORMAT, Records};
 
 const OWNERS: usize = 3;
+/// The keys that are always written together, each in a piece of its own.
+const TWINS: usize = 4;
 /// Seconds.
 const TTL: i64 = 3;
 /// What an owner counts on, in milliseconds: clocks of schedulers may be a little fast.
 const COUNTED_ON_MS: u64 = TTL as u64 * 950;
 
 type State = Etcd<Replicated<MemEngine>>;
+
+/// Lets faults begin between the pieces of a revision.
+struct BetweenPieces(Door);
+
+impl Proposer for BetweenPieces {
+    fn commit(&self, session: u64, changes: WriteBatch, durability: Durability) -> storage::Result<()> {
+        let is_piece = changes.ops().iter().any(|op| op.key() == ETCD_OPEN_REVISION);
+        if is_piece && self.0.world.lock().unwrap().rng.random_range(0..40) == 0 {
+            disturb(&mut self.0.world.lock().unwrap());
+        }
+        self.0.commit(session, changes, durability)
+    }
+}
 
 struct Clients {
     world: Arc<Mutex<World>>,
@@ -43,6 +60,10 @@ struct Clients {
     /// Somebody relies on having it until then.
     owned_until_ms: u64,
     elections: u64,
+    /// Writes of the twins that have failed.
+    interrupted: u64,
+    /// By member and start.
+    readers: BTreeMap<(u64, u64), SerializableReader>,
     next: i64,
 }
 
@@ -61,6 +82,8 @@ impl Clients {
             owner: None,
             owned_until_ms: 0,
             elections: 0,
+            interrupted: 0,
+            readers: Default::default(),
             next: 1,
         }
     }
@@ -73,14 +96,19 @@ impl Clients {
                 return;
             }
             let Some(session) = world.session(node) else { return };
-            (session, world.nodes[&node].start, world.rng.random_range(0..10))
+            (session, world.nodes[&node].start, world.rng.random_range(0..11))
         };
         let current = self.loaded.remove(&node).filter(|(of, _)| *of == (start, session));
         let mut etcd = match current {
             Some((_, etcd)) => etcd,
             None => {
                 let door = Door { world: self.world.clone(), node, start };
-                Etcd::open(door.engine(session), self.world.lock().unwrap().local_ms(node)).unwrap()
+                let engine = self.world.lock().unwrap().nodes[&node].engine.clone();
+                let engine = Replicated::new(engine, session, Arc::new(BetweenPieces(door)));
+                if Records::new(engine.clone()).commit_u64(FORMAT, proto::format::CURRENT.into()).is_err() {
+                    return;
+                }
+                Etcd::open(engine, self.world.lock().unwrap().local_ms(node)).unwrap().with_piece_bytes(1)
             }
         };
         // Whoever gets an error knows nothing, and the state is loaded anew as soon as there is another session.
@@ -101,6 +129,7 @@ impl Clients {
                 Ok(())
             }
             5 => etcd.overdue(local_ms).into_iter().try_for_each(|lease| etcd.expire(lease, local_ms)),
+            10 => self.write_twins(etcd),
             _ => self.own(etcd, wish % OWNERS, (now_ms, local_ms)),
         }
     }
@@ -126,7 +155,25 @@ impl Clients {
         Ok(())
     }
 
+    fn write_twins(&mut self, etcd: &mut State) -> Result<()> {
+        self.next += 1;
+        let value = Bytes::from(self.next.to_string());
+        let put = |twin| PutRequest { key: format!("twin/{twin}").into(), value: value.clone(), ..Default::default() };
+        let success = (0..TWINS).map(|twin| RequestOp { request: Some(Request::RequestPut(put(twin))) }).collect();
+        let written = etcd.txn(&TxnRequest { success, ..Default::default() });
+        self.interrupted += u64::from(written.is_err());
+        // Followers are often in the middle of the revision.
+        for (id, node) in &self.world.lock().unwrap().nodes {
+            let reader = self.readers.entry((*id, node.start)).or_default();
+            reader.catch_up(&node.engine.snapshot()).unwrap();
+            check_twins(reader.range(&twins(), usize::MAX).unwrap());
+        }
+        self.answered(written?.header);
+        Ok(())
+    }
+
     fn read(&mut self, etcd: &State) -> Result<()> {
+        check_twins(etcd.range(&twins())?);
         for (key, candidates) in &mut self.values {
             let answer = etcd.range(&RangeRequest { key: key.clone(), ..Default::default() })?;
             let value = answer.kvs.first().map(|kv| kv.value.clone());
@@ -180,7 +227,16 @@ impl Clients {
     }
 }
 
-fn run(seed: u64, size: u64) -> (usize, u64) {
+fn twins() -> RangeRequest {
+    RangeRequest { key: "twin/".into(), range_end: "twin0".into(), ..Default::default() }
+}
+
+fn check_twins(RangeResponse { kvs, .. }: RangeResponse) {
+    let are_equal = kvs.iter().all(|kv| (&kv.value, kv.mod_revision) == (&kvs[0].value, kvs[0].mod_revision));
+    assert!(are_equal && [0, TWINS].contains(&kvs.len()), "a part of a revision is visible: {kvs:?}");
+}
+
+fn run(seed: u64, size: u64) -> (usize, u64, u64) {
     let world = Arc::new(Mutex::new(World::with_members(seed, size)));
     let mut clients = Clients::new(world.clone());
     let end = world.lock().unwrap().now_ms + 60_000;
@@ -214,19 +270,20 @@ fn run(seed: u64, size: u64) -> (usize, u64) {
     for (revision, value) in &clients.written {
         assert_eq!(clients.told.get(revision), Some(value), "revision {revision} was not told");
     }
-    (clients.written.len(), clients.elections)
+    (clients.written.len(), clients.elections, clients.interrupted)
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=placement"]
 fn writes_leases_and_watches_survive_the_schedulers() {
-    let (mut writes, mut elections) = (0, 0);
+    let (mut writes, mut elections, mut interrupted) = (0, 0, 0);
     for seed in 0..40 {
         let size = [1, 3, 3, 5][seed as usize % 4];
         let done =
             std::panic::catch_unwind(|| run(seed, size)).unwrap_or_else(|_| panic!("seed {seed}, {size} members"));
-        (writes, elections) = (writes + done.0, elections + done.1);
+        (writes, elections, interrupted) = (writes + done.0, elections + done.1, interrupted + done.2);
     }
+    assert!(interrupted > 50, "only {interrupted} writes in pieces were interrupted");
     assert!(
         writes > 5_000 && elections > 100,
         "only {writes} writes and {elections} elections: clients were hardly ever served"

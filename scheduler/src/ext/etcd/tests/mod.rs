@@ -5,6 +5,7 @@ mod compaction;
 mod leases;
 mod limits;
 mod model;
+mod pieces;
 mod requests;
 
 use bytes::Bytes;

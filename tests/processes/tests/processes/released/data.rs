@@ -115,6 +115,12 @@ async fn data_of_format_7_opens() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
+async fn data_of_format_8_opens() {
+    opens("format-8").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_aacd2bc2_opens() {
     opens("aacd2bc2").await;
 }
