@@ -50,9 +50,16 @@ impl SerializableReader {
             // Not both histories in memory at a time.
             *self = Self::default();
             self.history = History::load(load_from(snapshot, 0)?, compacted);
+            // The leader may not have deleted all pieces yet.
+            self.history.compact(compacted, &self.history.obsolete(compacted));
         }
         self.gc_safe_point = number(snapshot, GC_SAFE_POINT)?;
         Ok(())
+    }
+
+    #[cfg(test)]
+    pub(super) fn past_bytes(&self) -> usize {
+        self.history.sizes().past
     }
 
     /// The GC safe point that the member has applied. SQL layers read it as a key.

@@ -112,6 +112,7 @@ fn an_interrupted_compaction_restores_no_key_and_the_next_one_completes_it() {
         etcd.put(&put("other", "")).unwrap();
         assert_eq!(log.suffices(writes, || compact(&mut etcd)), writes == 7);
         assert_eq!(log.agreed_keys(&etcd, follower), 0, "after {writes} writes");
+        assert_eq!(follower.past_bytes() == 0, writes > 0, "after {writes} writes");
         if has_failover {
             etcd = log.open();
         }
