@@ -94,6 +94,12 @@ impl<C: Cluster> Transaction<C> {
         self.snapshot.ts()
     }
 
+    /// Whether it has written or locked the key.
+    #[doc(hidden)]
+    pub fn holds(&self, key: &Bytes) -> bool {
+        self.buffer.contains(key)
+    }
+
     /// The mode with which the transaction began.
     pub fn mode(&self) -> Mode {
         self.mode

@@ -43,8 +43,8 @@ pub(super) struct Model<'a> {
     implied_reads: Vec<Read>,
     /// As in `Database`, locked values equal those of the snapshot.
     is_strict: bool,
-    /// The primary key of a retry that begins with the previous attempt's locks.
-    inherited_primary: Option<Bytes>,
+    /// The previous attempt's locks, with which a strict retry begins.
+    inherited: BTreeSet<Bytes>,
     /// The error of the first call that failed.
     failure: OnceCell<Error>,
     values_written: u64,
@@ -65,7 +65,7 @@ impl<'a> Model<'a> {
             read_at_start,
             implied_reads,
             is_strict,
-            inherited_primary: txn.primary(),
+            inherited: keys.iter().filter(|key| txn.holds(key)).cloned().collect(),
             failure: OnceCell::new(),
             values_written,
         }
@@ -81,7 +81,7 @@ impl<'a> Model<'a> {
                 self.read_ts = txn.read_ts();
             }
             let is_held = |key: &Bytes| self.written.contains_key(key) || self.locked.contains_key(key);
-            let stray = txn.primary().filter(|key| !is_held(key) && self.inherited_primary.as_ref() != Some(key));
+            let stray = txn.primary().filter(|key| !is_held(key) && !self.inherited.contains(key));
             require!(
                 self.process.desk,
                 "C-OWN",
@@ -213,7 +213,7 @@ impl<'a> Model<'a> {
             }
             let ts = self.hold(txn, &key);
             // An inherited lock has returned its value at an earlier time, so only the outcome vouches for it.
-            if self.inherited_primary.is_none() {
+            if !self.inherited.contains(&key) {
                 self.record_read(&key, value.clone(), ts);
             }
             self.locked.insert(key, value);
