@@ -62,7 +62,8 @@ impl Plan {
         let (mut summary, mut remarks) = (Summary::default(), Remarks::default());
         let (mut rows, mut digest) = (self.syntax.rows(&self.source), crc64fast::Digest::new());
         let (csv_remedy, mut last_key) = (postgres::csv_remedy(&self.syntax), None);
-        let text_remedy = postgres::text_remedy(&self.syntax).filter(|_| matches!(self.decoding, Decoding::Literal));
+        let is_literal = matches!(self.decoding, Decoding::Literal);
+        let mut text_remedy = postgres::text_remedy(&self.syntax).filter(|_| is_literal);
         while let Some(row) = rows.read()? {
             let entry = row.to_entry(self.decoding).and_then(|entry| self.check(entry, is_raw));
             let entry = entry.map_err(|reason| self.source.error(row.line, reason))?;
@@ -70,7 +71,10 @@ impl Plan {
             if let Some(remedy) = &csv_remedy {
                 remarks.compare_with_postgres_csv(&row, &entry, remedy);
             }
-            if let Some(remedy) = &text_remedy {
+            if row.has_quotes {
+                // PostgreSQL's text format has no quoting.
+                (text_remedy, remarks.escape) = (None, None);
+            } else if let Some(remedy) = &text_remedy {
                 remarks.compare_with_postgres_text(&row, remedy);
             }
             last_key = Some(entry.key.clone());

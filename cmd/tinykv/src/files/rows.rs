@@ -63,6 +63,8 @@ pub struct Row {
     pub is_verbatim: bool,
     /// Whether the value is an empty field without quotes.
     pub is_omitted: bool,
+    /// Whether any of its fields is in CSV quotes.
+    pub has_quotes: bool,
     /// Empty if the pair never expires.
     pub expiry: String,
     /// A JSON field that is not imported.
@@ -186,10 +188,10 @@ impl Syntax {
         let unquoted_field = unquoted_field.or_else(|| Some(excerpt(&format!("\"{}\"", record.fields[multiline?]))));
         let is_null = |column| postgres::is_null(&record, column, layout.dialect);
         let nulls = [is_null(layout.key), is_null(layout.value), layout.expiry.is_some_and(is_null)];
-        let is_omitted = record.is_omitted(layout.value);
+        let (line, is_omitted, has_quotes) = (record.line, record.is_omitted(layout.value), !record.quoted.is_empty());
         let mut take = |column: usize| record.fields.get_mut(column).map(std::mem::take).unwrap_or_default();
         let (key, value, expiry) = (take(layout.key), take(layout.value), layout.expiry.map(take).unwrap_or_default());
-        let row = Row { line: record.line, key, value, is_omitted, expiry, unquoted_field, ..Row::default() };
+        let row = Row { line, key, value, is_omitted, has_quotes, expiry, unquoted_field, ..Row::default() };
         row.without_nulls(nulls, &self.options)
     }
 }

@@ -206,10 +206,12 @@ fn the_lines_of_a_quoted_value_do_not_choose_the_delimiter() {
 fn the_escapes_of_postgres_text_with_another_delimiter_are_noted() {
     for value in [r"\N", r"two\nlines", r"a\tb"] {
         // The empty value has a note of its own.
-        let entries = read_with_note("-", &format!("a;\nb;{value}\n"), "--format postgres --delimiter ';'");
-        assert_eq!(entries, [entry("a", ""), entry("b", value)]);
+        let entries = read_with_note("-", &format!("a;1\nb;\nc;{value}\n"), "--format postgres --delimiter ';'");
+        assert_eq!(entries, [entry("a", "1"), entry("b", ""), entry("c", value)]);
     }
-    for (command, value) in [("-", r"C:\new"), ("-", r"\section"), ("- --backslashes literal", r"two\nlines")] {
+    for (command, value) in
+        [("-", r"C:\new"), ("-", r"\section"), ("-", "\\N\nc;\"x;y\""), ("- --backslashes literal", r"two\nlines")]
+    {
         let notes = plan(command, format!("a;1\nb;{value}\n")).unwrap().notes;
         assert!(!notes.concat().contains("postgres"), "{value}: {notes:?}");
     }
