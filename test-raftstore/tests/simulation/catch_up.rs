@@ -232,6 +232,16 @@ mod lasting_faults {
 
     #[test]
     #[ignore = "slow: make test-all PARTS=simulation"]
+    fn few_messages_in_flight_carry_the_whole_window() {
+        for max_inflight_messages in 1..=3 {
+            let scenario = on_fast_link(1, Config { max_inflight_messages, ..Config::default() });
+            let outcome = catch_up(scenario, 250, 0, MIB);
+            assert!(outcome.seconds <= 20, "{max_inflight_messages} messages: {outcome:?}");
+        }
+    }
+
+    #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_link_with_a_varying_delay_catches_up_under_load() {
         let outcome = catch_up(on_fast_link(1, Config::default()), 0, 300, 2 * MIB);
         assert!(outcome.seconds <= 20, "{outcome:?}");

@@ -117,6 +117,8 @@ impl Grant {
 pub(super) struct Budget {
     limit: u64,
     max_batch: u64,
+    /// The batches that fill the window. One follower must be able to have them all in flight, or it falls behind.
+    batches: u64,
     /// By [`Resource`].
     used: [AtomicU64; 3],
     /// Lets current regions return bytes without a lock.
@@ -137,7 +139,16 @@ impl Budget {
     fn new(config: &Config, reader: Sender<()>) -> Self {
         let (limit, max_batch) = (config.max_inflight_bytes, config.max_message_bytes);
         let state = Mutex::new(State { window: Window::new(limit), waiting: Default::default(), lagging_ticks: 0 });
-        Self { limit, max_batch, used: Default::default(), has_requests: AtomicBool::new(false), reader, state }
+        let batches = config.max_inflight_messages.clamp(1, 4) as u64;
+        Self {
+            limit,
+            max_batch,
+            batches,
+            used: Default::default(),
+            has_requests: AtomicBool::new(false),
+            reader,
+            state,
+        }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -183,7 +194,7 @@ impl Budget {
         let mut requests = queues.flat_map(|(_, queue)| std::iter::from_fn(|| queue.pop_front()));
         let request = requests.find_map(|request| request.upgrade())?;
         let mut grant = Grant([Resource::Entries, Resource::OldEntries].map(|resource| self.charge(resource)));
-        grant.raise_to(window.div_ceil(4).min(self.max_batch));
+        grant.raise_to(window.div_ceil(self.batches).min(self.max_batch));
         Some((request, grant))
     }
 }
