@@ -26,8 +26,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
-use self::record::Record;
-use self::regions::Closed;
+use self::record::{OPEN_ALL, Record};
+use self::regions::{Closed, list_ids};
 use super::gc::too_old;
 use super::{Maintenance, SafePoints};
 use crate::TxnClient;
@@ -184,14 +184,42 @@ impl<C: SafePoints> Attempt<'_, C> {
         }
         let unconfirmed = self.rewrite_and_open(&self.own, &self.range).await?;
         self.verify(unconfirmed).await?;
-        self.release_records().await.map_err(|error| {
+        let orphans = async {
+            let orphans = self.orphaned_regions().await?;
+            self.release_records().await.map(|()| orphans)
+        };
+        let orphans = orphans.await.map_err(|error| {
             Error::Undetermined(format!(
                 "the range is reverted at {}, but the flashback's service may still hold GC back ({error}). Remove it \
                  with `tinykv-ctl gc remove`; another flashback would also revert the newer writes",
                 self.own.commit_ts
             ))
         })?;
-        Ok(self.own.commit_ts)
+        if orphans.is_empty() {
+            return Ok(self.own.commit_ts);
+        }
+        Err(Error::Undetermined(format!(
+            "the range is reverted at {}, but these regions outside it stay closed, by a flashback without a record: {}. \
+             Finish that one if it had another range. Otherwise {OPEN_ALL}",
+            self.own.commit_ts,
+            list_ids(&orphans)
+        )))
+    }
+
+    /// The regions that earlier attempts keep closed without a record. They may have split off from this range, but
+    /// opening one could expose half of another flashback. A first attempt has seen no closed region.
+    async fn orphaned_regions(&self) -> Result<Vec<Closed>> {
+        let mut closed = if self.inherited.is_empty() { Vec::new() } else { self.closed_regions(true).await? };
+        closed.retain(|region| region.start_ts < self.own.start_ts);
+        if closed.is_empty() {
+            return Ok(closed);
+        }
+        let records = self.records().await?;
+        closed.retain(|region| Record::find(&records, region.start_ts, &self.own).is_none());
+        // A running attempt may have opened its regions and removed its record since the probe.
+        let mut still_closed = self.closed_regions(true).await?;
+        still_closed.retain(|region| closed.iter().any(|orphan| orphan.start_ts == region.start_ts));
+        Ok(still_closed)
     }
 
     /// Checks that these keys are the same at the commit timestamp as at the version.

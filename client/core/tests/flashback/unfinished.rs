@@ -153,3 +153,21 @@ fn a_flashback_that_fails_only_to_remove_its_record_advises_no_repetition() {
     assert!(error.contains("the range is reverted") && !error.contains("repeat"), "{error}");
     assert!(case.holds_version());
 }
+
+#[test]
+fn a_repetition_names_a_split_part_that_stays_closed_without_a_record() {
+    let case = Case::new();
+    let close = |key| {
+        let (start_ts, ctx) = (case.now(), case.world.state().context(key));
+        block_on(case.world.store.storage().replica().set_flashback(&ctx, Some(start_ts))).unwrap();
+    };
+    // A second attempt took over only the part outside the range, and the records of both are lost.
+    close("d");
+    case.world.state().split("f");
+    close("f");
+    let error = case.flashback(RANGE, case.versions[0]).finish().unwrap_err().to_string();
+    assert!(error.contains("the range is reverted") && error.contains("without a record: 4."), "{error}");
+    let opened_at = block_on(case.maintenance().flashback(.., case.now())).unwrap();
+    assert_eq!(case.read(&KEYS, opened_at), "1113");
+    case.assert_finished();
+}

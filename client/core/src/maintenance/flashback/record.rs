@@ -8,11 +8,14 @@ use bytes::Bytes;
 use kv_types::text::escape;
 use proto::pdpb::GcBarrierInfo;
 
-use super::regions::Closed;
+use super::regions::{Closed, list_ids};
 use crate::error::Error;
 use crate::scan::Range;
 
 const PREFIX: &str = "tinykv_flashback ";
+/// The remedy for closed regions that no record attributes to a range.
+pub(super) const OPEN_ALL: &str =
+    "stop the writers, and open all regions with a flashback of all keys to the present (`0s`)";
 /// Characters of each bound in a name, whose length the scheduler limits.
 const BOUND_CHARS: usize = 60;
 /// The same in the names of earlier releases, which consist of the range alone.
@@ -94,11 +97,9 @@ impl Record {
 
     /// The error for a flashback that this attempt blocks.
     pub(super) fn conflict(&self, closed: &[Closed]) -> Error {
-        let ids = Vec::from_iter(closed.iter().map(|region| region.id.to_string())).join(", ");
+        let ids = list_ids(closed);
         let remedy = match self.keys.as_str() {
-            "" => "with its own range; its record is lost. If that is rejected too, stop the writers, and open all \
-                   regions with a flashback of all keys to the present (`0s`)"
-                .to_owned(),
+            "" => format!("with its own range; its record is lost. If that is rejected too, {OPEN_ALL}"),
             keys => format!(
                 "with the timestamp {} or an earlier one, for the same keys (START..END, where an empty bound is left \
                  out): {keys}",

@@ -25,6 +25,10 @@ pub(super) struct Closed {
     pub(super) start_ts: u64,
 }
 
+pub(super) fn list_ids(closed: &[Closed]) -> String {
+    Vec::from_iter(closed.iter().map(|region| region.id.to_string())).join(", ")
+}
+
 enum State {
     Open,
     Closed(Closed),
