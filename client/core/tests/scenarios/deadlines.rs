@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
-use client_core::txn::Mode;
+use client_core::txn::{Attempts, Mode};
 use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Result, Sender, TxnClient, Unreachable};
 use futures_util::TryStreamExt;
 use proto::errorpb;
-use proto::kvrpcpb::{CheckTxnStatusResponse, KvPair, LockInfo, PessimisticLockResponse, ScanResponse};
+use proto::kvrpcpb::{
+    BatchGetResponse, CheckTxnStatusResponse, KvPair, LockInfo, PessimisticLockResponse, ScanResponse,
+};
 use proto::kvrpcpb::{CommitResponse, GetResponse, KeyError, PrewriteResponse, RawCasResponse, RawPutResponse};
 use proto::metapb::{Peer, Region};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
@@ -47,6 +49,9 @@ struct State {
     locks_per_response: usize,
     /// A live transaction holds every key, and this is the total time for which lock requests have been queued.
     queued: Option<Duration>,
+    /// The result of checking that keys are unchanged. With it, timestamps increase.
+    check: Option<Result<(), KeyError>>,
+    last_timestamp: u64,
     has_sessions: bool,
     stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
@@ -94,6 +99,10 @@ impl State {
                 let left = (1..=self.dead_transactions).filter(|start_ts| !passed.contains(start_ts));
                 let pairs = left.take(self.locks_per_response).map(locked_by).collect();
                 (false, Response::Scan(ScanResponse { pairs, ..Default::default() }))
+            }
+            Request::BatchGet(_) => {
+                let error = self.check.clone().and_then(Result::err);
+                (false, Response::BatchGet(BatchGetResponse { error, ..Default::default() }))
             }
             Request::CheckTxnStatus(_) if self.queued.is_some() => {
                 (false, Response::CheckTxnStatus(CheckTxnStatusResponse { lock_ttl: 3000, ..Default::default() }))
@@ -151,7 +160,9 @@ impl Cluster for World {
 
     async fn timestamp(&self) -> Result<u64, Unreachable> {
         self.respond().await;
-        Ok(1)
+        let mut state = self.state();
+        state.last_timestamp += u64::from(state.check.is_some());
+        Ok(1 + state.last_timestamp)
     }
 
     async fn session_time(&self) -> Result<Option<Duration>, Unreachable> {
@@ -226,6 +237,17 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
         "scan" => transactions.snapshot_at(1).scan_pages(..).try_collect::<Vec<_>>().await.map(drop),
         "scan keys" => transactions.snapshot_at(1000).scan_keys(..).try_collect::<Vec<_>>().await.map(drop),
         "lock" => transactions.begin(Mode::PESSIMISTIC).await?.lock(["k"]).await.map(drop),
+        "abort" => {
+            let mut attempts = Attempts::new(transactions.clone(), Mode::PESSIMISTIC);
+            loop {
+                let mut txn = attempts.begin_strict().await?;
+                txn.lock(["first"]).await?;
+                txn.lock(["second"]).await?;
+                if attempts.finish_strict(txn, false, None).await? {
+                    return Ok(());
+                }
+            }
+        }
         "one phase" => write(Mode::OPTIMISTIC).await,
         "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
         "one commit" | "one commit in two phases" => {
@@ -385,4 +407,12 @@ fn a_write_changes_its_stamp_only_while_no_attempt_is_in_doubt() {
         assert!(matches!(result, Err(Error::Undetermined(_))), "{reason}: {result:?}");
         assert!(after.stamps.iter().all(|stamp| *stamp == Some(5)), "{reason}: {:?}", after.stamps);
     }
+}
+
+#[test]
+fn an_application_error_stands_only_if_its_first_lock_is_known_to_have_held() {
+    let conflict = KeyError { conflict: Some(Default::default()), ..Default::default() };
+    let results = [Ok(()), Err(conflict), Err(too_old())]
+        .map(|check| run("abort", State { check: Some(check), ..Default::default() }).0);
+    assert!(matches!(results, [Ok(()), Err(Error::TimedOut { .. }), Err(Error::Refused(_))]), "{results:?}");
 }
