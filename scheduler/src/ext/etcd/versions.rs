@@ -108,7 +108,7 @@ fn deletions(positions: &[Position]) -> WriteBatch {
     batch
 }
 
-/// The versions of all complete revisions from `revision` on, in order.
+/// The versions of all complete revisions from `revision` on, sorted by position.
 pub(super) fn load_from(snapshot: &impl Reader, revision: i64) -> Result<Vec<Version>> {
     let (start, end) = (key_at((revision, 0)), key_at((open_revision(snapshot)?.unwrap_or(i64::MAX), 0)));
     let mut cursor = snapshot.cursor(Cf::Default, Some(&start), Some(&end))?;
