@@ -1,14 +1,16 @@
-//! The operations on small pairs that the benchmarks compare, and how each Rust client performs them.
+//! The operations that the benchmarks compare, and how each Rust client performs them.
 
 use bytes::Bytes;
-use client::Mode;
+use client::{Mode, Pair};
 use proto::kvrpcpb::{Context, RawBatchGetRequest, RawGetRequest, RawPutRequest, RawScanRequest};
 use proto::tikvpb::tikv_client::TikvClient;
-use rand::random_range;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng, random_range};
 use tikv_client::{CheckLevel, RawClient, Timestamp, Transaction, TransactionClient, TransactionOptions};
 use tonic::transport::Channel;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
+use super::data::Kind;
 use super::etcd;
 use super::load::{Outcome, expect_pairs};
 
@@ -17,11 +19,22 @@ pub const VALUE: &[u8] = &[b'v'; 128];
 pub const PRELOADED_KEYS: u64 = 10_000;
 pub const PUT_KEYS: u64 = 100_000;
 const HOT_KEYS: u64 = 4;
-/// The pairs of a batch get or a scan.
+/// The pairs of a batch or a scan.
 const PAIRS: u64 = 100;
+const ROW_BYTES: usize = 1000;
+/// The bytes of the values that a [bulk](Operation::is_bulk) operation writes.
+pub const BULK_BYTES: usize = PAIRS as usize * ROW_BYTES;
 
 pub fn key(number: u64) -> Bytes {
     format!("bench/{number:010}").into()
+}
+
+/// Random bytes for adjacent new keys under a random prefix.
+fn new_rows() -> Vec<Pair> {
+    let (mut values, mut random) = (vec![0; BULK_BYTES], SmallRng::from_rng(&mut rand::rng()));
+    random.fill(&mut values[..]);
+    let (mut values, prefix) = (Bytes::from(values), random.random::<u64>());
+    (0..PAIRS).map(|row| (format!("rows/{prefix:016x}/{row:03}").into(), values.split_to(ROW_BYTES))).collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +57,10 @@ pub enum Operation {
     TwoPhases,
     /// Locks one shared key, and increments it.
     Counter,
+    /// Writes 100 new rows of 1,000 bytes. On etcd, this and the next are one transaction.
+    BatchPut,
+    /// The same in a transaction, with the client's default commit protocol.
+    LargeTransaction,
 }
 
 impl Operation {
@@ -64,12 +81,22 @@ impl Operation {
             Self::AsyncCommit => "transaction, async commit",
             Self::TwoPhases => "transaction, two-phase commit",
             Self::Counter => "pessimistic counter",
+            Self::BatchPut => "batch-put",
+            Self::LargeTransaction => "large-transaction",
         }
     }
 
     pub fn is_transactional(self) -> bool {
         use Operation::*;
-        matches!(self, SnapshotGet | Transaction | HotTransaction | AsyncCommit | TwoPhases | Counter)
+        matches!(
+            self,
+            SnapshotGet | Transaction | HotTransaction | AsyncCommit | TwoPhases | Counter | LargeTransaction
+        )
+    }
+
+    /// Whether it writes enough to leave flushes and compactions behind.
+    pub fn is_bulk(self) -> bool {
+        matches!(self, Self::BatchPut | Self::LargeTransaction)
     }
 }
 
@@ -113,6 +140,8 @@ impl Connection {
                 });
                 Ok(committed.await?)
             }
+            (Self::Own(client), BatchPut) => Ok(Kind::Raw.put(client, new_rows()).await?),
+            (Self::Own(client), LargeTransaction) => Ok(Kind::Transactional.put(client, new_rows()).await?),
             (Self::Thin(channel, _), Empty) => {
                 Ok(HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await.map(drop)?)
             }

@@ -38,6 +38,8 @@ pub struct Phase {
     /// The operations of the slowest client, as a share of the fastest client's.
     pub fairness: f64,
     pub errors: u64,
+    /// The successful operations of the whole load, with its warm-up.
+    pub all_operations: u64,
 }
 
 /// Running clients.
@@ -135,6 +137,7 @@ impl History {
             gap_millis: quantile(ends.windows(2).map(|pair| millis(pair[1] - pair[0])), 1.0),
             fairness: quantile(counts.clone(), 0.0) / quantile(counts, 1.0),
             errors: self.errors,
+            all_operations: self.clients.iter().map(|operations| operations.len() as u64).sum(),
         }
     }
 }

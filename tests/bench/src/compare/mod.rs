@@ -2,8 +2,9 @@
 //!
 //! The systems run side by side, on the same disk and with real fsync, and the cases take turns.
 //!
-//! Environment: `SECONDS` of a turn, `WARM_UP` before each (0.7), `REPEATS` (3), `CLIENTS`, `PARTS`, `WORK` (only the
-//! cases with this text in their names), `BASELINE` (a directory of other programs, which repeat each case of ours).
+//! Environment: `SECONDS` of a turn, `WARM_UP` before each (0.7), `REPEATS` (3), `CLIENTS`, `BULK_CLIENTS` (8),
+//! `PARTS`, `WORK` (only the cases with this text in their names), `BASELINE` (a directory of other programs, which
+//! repeat each case of ours).
 
 mod run;
 
@@ -26,16 +27,16 @@ const DEFAULTS: Comparison = Comparison {
     seconds: 3.0,
     clients: &[1, 64],
     clients_per_connection: CLIENTS_PER_CONNECTION,
-    reference: None,
+    references: &[],
     has_client_costs: false,
 };
 
-/// Raw requests beside etcd's.
+/// Raw requests and bulk writes beside etcd's.
 pub async fn etcd() {
     if members::BINARY.is_none() && settings::path("BASELINE").is_none() {
         return;
     }
-    let (parts, mut groups) = (settings::parts(&["go", "rust"]), Vec::new());
+    let (parts, mut groups) = (settings::parts(&["go", "rust", "bulk"]), Vec::new());
     for operation in [Put, Get, Scan] {
         if parts.contains(&"go") {
             groups.push(with_etcd(Via::Go, operation).to_vec());
@@ -44,6 +45,9 @@ pub async fn etcd() {
             let others = [Via::Thin, Via::Own].map(|via| ours(via, operation));
             groups.push([with_etcd(Via::Official, operation), others].concat());
         }
+    }
+    if parts.contains(&"bulk") {
+        groups.extend([BatchPut, LargeTransaction].map(|operation| with_etcd(Via::Go, operation).to_vec()));
     }
     Comparison { json: Some("etcd"), seconds: 4.0, clients: &[1, 16, 64, 256], ..DEFAULTS }.run(groups).await;
 }
@@ -63,8 +67,10 @@ pub async fn txn() {
             cases.extend([with_etcd(via, HotTransaction), with_etcd(via, Transaction)].concat());
         }
     }
-    let raw = |case: Case| ours(Via::Official, if matches!(case.operation, Get | SnapshotGet) { Get } else { Put });
-    Comparison { json: Some("txn"), reference: Some(("to raw", raw)), ..DEFAULTS }.run(vec![cases]).await;
+    fn raw(case: Case) -> Case {
+        ours(Via::Official, if matches!(case.operation, Get | SnapshotGet) { Get } else { Put })
+    }
+    Comparison { json: Some("txn"), references: &[("to raw", raw)], ..DEFAULTS }.run(vec![cases]).await;
 }
 
 /// Reads beside an empty call, reads without leases, and etcd's.
@@ -72,17 +78,22 @@ pub async fn reads() {
     let mut cases = [Empty, Get, GetBesidePuts, BatchGet, Scan].map(|it| ours(Via::Thin, it)).to_vec();
     cases.extend([ours(Via::Own, Get), Case { system: System::WithoutLeases, ..ours(Via::Thin, Get) }]);
     cases.extend([Get, SerializableGet, GetBesidePuts].map(|it| ours(Via::Thin, it).on_etcd()));
-    Comparison { reference: Some(("to empty", |_| ours(Via::Thin, Empty))), ..DEFAULTS }.run(vec![cases]).await;
+    Comparison { references: &[("to empty", |_| ours(Via::Thin, Empty))], ..DEFAULTS }.run(vec![cases]).await;
 }
 
-/// The project's client beside `tikv-client`. All tasks share one connection, as those of an application do.
+/// The project's client beside `tikv-client` and client-go. All tasks share one client, as those of an application do.
 pub async fn clients() {
     let comparison = Comparison {
         clients: &[1, 64, 256],
         clients_per_connection: usize::MAX,
-        reference: Some(("to tikv-client", |case| Case { via: Via::Official, ..case })),
+        references: &[
+            ("to tikv-client", |case| Case { via: Via::Official, ..case }),
+            ("to client-go", |case| Case { via: Via::Go, ..case }),
+        ],
         has_client_costs: true,
         ..DEFAULTS
     };
-    comparison.run([Put, Get, Transaction].map(|it| vec![ours(Via::Own, it), ours(Via::Official, it)]).to_vec()).await;
+    let all = [Put, Get, Transaction].map(|it| [Via::Own, Via::Official, Via::Go].map(|via| ours(via, it)).to_vec());
+    let with_go = [HotTransaction, LargeTransaction].map(|it| vec![ours(Via::Own, it), ours(Via::Go, it)]);
+    comparison.run([&all[..], &with_go].concat()).await;
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use test_cluster::process;
 use tikv_client::TransactionClient;
 
-use crate::common::connection::{Connection, Operation, key};
+use crate::common::connection::{BULK_BYTES, Connection, Operation, key};
 use crate::common::data::Kind;
 use crate::common::load::{Load, Phase, in_turn};
 use crate::common::report::{self, Ratio, median};
@@ -96,6 +97,8 @@ struct Turn {
     server_micros: f64,
     client_micros: f64,
     allocations: f64,
+    /// The bytes that a server writes to disk for a byte of values, in a bulk operation.
+    amplification: f64,
 }
 
 impl Turn {
@@ -115,7 +118,7 @@ pub struct Comparison {
     /// The default of `CLIENTS`.
     pub clients: &'static [usize],
     pub clients_per_connection: usize,
-    pub reference: Option<Reference>,
+    pub references: &'static [Reference],
     /// Whether to report the CPU time and the allocations of this process.
     pub has_client_costs: bool,
 }
@@ -124,7 +127,9 @@ impl Comparison {
     /// Measures one group after another. Ratios are between the cases of a group.
     pub async fn run(self, mut groups: Vec<Vec<Case>>) {
         let (only, repeats) = (settings::variable("WORK", String::new()), settings::variable("REPEATS", 3).max(1));
-        let counts = settings::list("CLIENTS", self.clients);
+        let (counts, bulk_counts) = (settings::list("CLIENTS", self.clients), settings::list("BULK_CLIENTS", &[8]));
+        let counts =
+            |cases: &[Case]| if cases.iter().any(|it| it.operation.is_bulk()) { &bulk_counts } else { &counts };
         assert!(groups.iter().flatten().any(|case| case.matches(&only)), "WORK={only} matches no case; try WORK=get");
         for cases in &mut groups {
             cases.retain(|case| case.operation == Operation::Empty || case.matches(&only));
@@ -133,7 +138,7 @@ impl Comparison {
         }
         let systems = start(&groups.concat()).await;
         let (mut rows, mut entries) = (Vec::new(), Vec::new());
-        for (cases, &clients) in groups.iter().flat_map(|cases| counts.iter().map(move |count| (cases, count))) {
+        for (cases, &clients) in groups.iter().flat_map(|cases| counts(cases).iter().map(move |count| (cases, count))) {
             let cases = cases.iter().filter(|case| systems.contains_key(&case.system));
             let mut results: Vec<(Case, Vec<Turn>)> = cases.map(|case| (*case, Vec::new())).collect();
             for repeat in 0..repeats {
@@ -150,8 +155,10 @@ impl Comparison {
             }
         }
         let header = [
-            &["case", "clients", "ops/s", "to etcd", self.reference.map_or("", |it| it.0), "to baseline"][..],
-            &["p50 ms", "p99 ms", "server µs/op", "to baseline", "client µs/op", "allocations", "fairness", "errors"],
+            &["case", "clients", "ops/s", "to etcd"][..],
+            &Vec::from_iter(self.references.iter().map(|(heading, _)| *heading)),
+            &["to baseline", "p50 ms", "p99 ms", "server µs/op", "to baseline", "write amplification", "to etcd"],
+            &["client µs/op", "allocations", "fairness", "errors"],
         ];
         report::print_table(&header.concat(), rows);
         if let Some(name) = self.json.filter(|_| !entries.is_empty()) {
@@ -175,7 +182,9 @@ impl Comparison {
         let writers = self.load(servers, Case { operation: Operation::Put, ..case }, writers).await;
         let costs = || {
             let allocations = if self.has_client_costs { allocator::allocations() } else { 0 };
-            [cpu_micros(&servers.pids()), cpu_micros(&[std::process::id()]), allocations as f64]
+            let (pids, own) = (servers.pids(), std::process::id());
+            let written = servers::each(&pids, process::written_bytes).sum::<f64>() / pids.len() as f64;
+            [cpu_micros(&pids), cpu_micros(&[own]), allocations as f64, written]
         };
         let (before, phase) = if case.via == Via::Go {
             (costs(), go::closed_loop(servers, case.operation, clients, warm_up, time))
@@ -183,11 +192,16 @@ impl Comparison {
             let load = self.load(servers, case, clients).await;
             (costs(), load.measure(warm_up, time).await)
         };
+        if case.operation.is_bulk() {
+            // Its compactions count as its costs, and must not slow down the next turn.
+            servers::wait_idle(&servers.pids()).await;
+        }
         // The costs cover the warm-up, so the operations must too.
-        let (after, operations) = (costs(), phase.operations_per_second * (warm_up + time).as_secs_f64());
+        let (after, operations) = (costs(), phase.all_operations as f64);
         assert_eq!(writers.stop().await.errors, 0, "a concurrent writer failed");
-        let [server_micros, client_micros, allocations] = [0, 1, 2].map(|at| (after[at] - before[at]) / operations);
-        Turn { phase, server_micros, client_micros, allocations }
+        let [server_micros, client_micros, allocations, written] =
+            [0, 1, 2, 3].map(|at| (after[at] - before[at]) / operations);
+        Turn { phase, server_micros, client_micros, allocations, amplification: written / BULK_BYTES as f64 }
     }
 
     fn row<'a>(
@@ -198,26 +212,29 @@ impl Comparison {
         find: impl Fn(Case) -> Option<&'a [Turn]>,
     ) -> Vec<String> {
         let cell = |digits: usize, figure: fn(&Turn) -> f64| format!("{:.digits$}", median(turns.iter().map(figure)));
-        let client_cost = |figure| if self.has_client_costs { cell(0, figure) } else { String::new() };
+        let only_if = |applies: bool, cell: String| if applies { cell } else { String::new() };
+        // The Go client runs in another process.
+        let client_cost = |figure| only_if(self.has_client_costs && case.via != Via::Go, cell(0, figure));
         let ratio = |other: Option<Case>, figure: fn(&Turn) -> f64| {
             other.and_then(&find).map(|other| Ratio::of(turns, other, figure).to_string()).unwrap_or_default()
         };
-        vec![
-            case.name(),
-            clients.to_string(),
-            cell(0, Turn::rate),
-            ratio(Some(case.on_etcd()), Turn::rate),
-            ratio(self.reference.map(|(_, reference)| reference(case)), Turn::rate),
+        let mut row =
+            vec![case.name(), clients.to_string(), cell(0, Turn::rate), ratio(Some(case.on_etcd()), Turn::rate)];
+        row.extend(self.references.iter().map(|(_, reference)| ratio(Some(reference(case)), Turn::rate)));
+        row.extend([
             ratio(case.on_baseline(), Turn::rate),
             cell(2, |turn| turn.phase.p50_millis),
             cell(2, |turn| turn.phase.p99_millis),
             cell(0, |turn| turn.server_micros),
             ratio(case.on_baseline(), |turn| turn.server_micros),
+            only_if(case.operation.is_bulk(), cell(2, |turn| turn.amplification)),
+            only_if(case.operation.is_bulk(), ratio(Some(case.on_etcd()), |turn| turn.amplification)),
             client_cost(|turn| turn.client_micros),
             client_cost(|turn| turn.allocations),
             cell(2, |turn| turn.phase.fairness),
             turns.iter().map(|turn| turn.phase.errors).sum::<u64>().to_string(),
-        ]
+        ]);
+        row
     }
 }
 

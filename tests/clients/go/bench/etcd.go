@@ -56,3 +56,12 @@ func (s etcd) readAndWrite(ctx context.Context, key, value []byte) (bool, error)
 	response, err := s.client.Txn(ctx).If(isUnchanged).Then(clientv3.OpPut(string(key), string(value))).Commit()
 	return err == nil && response.Succeeded, err
 }
+
+func (s etcd) putAll(ctx context.Context, keys, values [][]byte) error {
+	puts := make([]clientv3.Op, len(keys))
+	for row, key := range keys {
+		puts[row] = clientv3.OpPut(string(key), string(values[row]))
+	}
+	_, err := s.client.Txn(ctx).Then(puts...).Commit()
+	return err
+}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -34,8 +35,23 @@ var operations = map[string]operation{
 		}
 		return err
 	},
-	"transaction":     transactionAmong(preloadedKeys),
-	"hot-transaction": transactionAmong(hotKeys),
+	"transaction":       transactionAmong(preloadedKeys),
+	"hot-transaction":   transactionAmong(hotKeys),
+	"batch-put":         putNewRows,
+	"large-transaction": putNewRows,
+}
+
+// putNewRows writes random bytes to adjacent new keys under a random prefix.
+func putNewRows(ctx context.Context, target store) error {
+	random := make([]byte, rowsPerBatch*rowBytes)
+	for at := 0; at < len(random); at += 8 {
+		binary.LittleEndian.PutUint64(random[at:], rand.Uint64())
+	}
+	keys, prefix := make([][]byte, rowsPerBatch), rand.Uint64()
+	for row := range keys {
+		keys[row] = fmt.Appendf(nil, "rows/%016x/%03d", prefix, row)
+	}
+	return target.putAll(ctx, keys, slices.Collect(slices.Chunk(random, rowBytes)))
 }
 
 func key(number int) []byte { return fmt.Appendf(nil, "bench/%010d", number) }
@@ -60,12 +76,14 @@ type phase struct {
 	GapMillis           float64 `json:"gap_millis"`
 	Fairness            float64 `json:"fairness"`
 	Errors              int     `json:"errors"`
+	AllOperations       int     `json:"all_operations"`
 }
 
 // A tally is the result of one client.
 type tally struct {
 	latencies  []time.Duration
 	ends       []time.Time
+	unmeasured int
 	errors     int
 	firstError error
 }
@@ -110,6 +128,8 @@ func runClient(ctx context.Context, target store, work operation, start, end tim
 			result.fail(err)
 		case !done.Before(start) && done.Before(end):
 			result.succeed(sent, done)
+		default:
+			result.unmeasured++
 		}
 	}
 	return result
@@ -126,6 +146,7 @@ func summarise(tallies []tally, start, end time.Time) phase {
 			fmt.Fprintln(os.Stderr, "errors, such as:", client.firstError)
 		}
 		result.Errors += client.errors
+		result.AllOperations += len(client.ends) + client.unmeasured
 	}
 	result.OperationsPerSecond = float64(len(latencies)) / end.Sub(start).Seconds()
 	result.Fairness = float64(fewest) / float64(most)

@@ -22,6 +22,8 @@ const (
 	hotKeys       = 4
 	scannedPairs  = 100
 	valueBytes    = 128
+	rowsPerBatch  = 100
+	rowBytes      = 1000
 )
 
 // A store is a system under test, through its official client with default settings.
@@ -33,12 +35,14 @@ type store interface {
 	scan(ctx context.Context, start, end []byte) (int, error)
 	// readAndWrite replaces the value if the key is unchanged since the read. It returns false after a conflict.
 	readAndWrite(ctx context.Context, key, value []byte) (bool, error)
+	// putAll writes the pairs in one transaction or, with a raw client, in one batch.
+	putAll(ctx context.Context, keys, values [][]byte) error
 }
 
 func main() {
 	system := flag.String("system", "tinykv", "tinykv or etcd")
 	endpoints := flag.String("endpoints", "127.0.0.1:2379", "the schedulers or the etcd members, separated by commas")
-	name := flag.String("operation", "put", "put, get, scan, transaction or hot-transaction")
+	name := flag.String("operation", "put", "put, get, scan, batch-put, transaction, hot-transaction or large-transaction")
 	clients := flag.Int("clients", 1, "concurrent clients, each with one operation in flight")
 	warmUp := flag.Duration("warm-up", 700*time.Millisecond, "how long to run before measuring")
 	measured := flag.Duration("measure", 3*time.Second, "how long to measure")

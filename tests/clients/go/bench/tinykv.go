@@ -64,3 +64,20 @@ func (s tinyKV) readAndWrite(ctx context.Context, key, value []byte) (bool, erro
 	}
 	return err == nil, err
 }
+
+// putAll commits a transaction in two phases, which is client-go's default.
+func (s tinyKV) putAll(ctx context.Context, keys, values [][]byte) error {
+	if s.raw != nil {
+		return s.raw.BatchPut(ctx, keys, values)
+	}
+	txn, err := s.transactions.Begin()
+	if err != nil {
+		return err
+	}
+	for row, key := range keys {
+		if err := txn.Set(key, values[row]); err != nil {
+			return errors.Join(err, txn.Rollback())
+		}
+	}
+	return txn.Commit(ctx)
+}
