@@ -67,6 +67,12 @@ pub trait Reader {
         cursor.seek_to_first();
         Ok(cursor)
     }
+
+    /// Announces many lookups in `[lower, upper)`, so that a snapshot can read its first `max_pairs` pairs in one pass.
+    /// It changes no result.
+    fn preload(&mut self, cf: Cf, lower: &[u8], upper: &[u8], max_pairs: usize) {
+        let _ = (cf, lower, upper, max_pairs);
+    }
 }
 
 /// A position in the ordered pairs of one column family.

@@ -10,7 +10,7 @@
 //! | | `on_latch_wait` | `stages` |
 //! | | `before_snapshot` | `flashback`, `in_memory_locks`, `stale_read` |
 //! | | `after_snapshot` | `async_commit` |
-//! | | `before_execute` | `pipelined`, `shared_locks` |
+//! | | `before_execute` | `pipelined`, `preload`, `shared_locks` |
 //! | | `check_result` | `gc`, `lock_wait`, `shared_locks` |
 //! | | `after_execute` | `last_change` |
 //! | | `before_write` | `conflict_queue`, `flashback`, `in_memory_locks`, `lock_wait`; full disks |
@@ -135,9 +135,12 @@ pub(crate) async fn after_snapshot(
 pub(crate) fn before_execute(
     ext: &Extensions,
     plan: &Plan,
-    reader: &impl Reader,
+    reader: &mut impl Reader,
     locks: &mut LockRecords,
 ) -> Result<()> {
+    #[cfg(not(core_only))]
+    super::preload::for_command(reader, plan);
+    let reader = &*reader;
     super::whole_records::load_locks(reader, locks, plan)?;
     #[cfg(not(core_only))]
     super::shared_locks::reservations::yield_to_writers(

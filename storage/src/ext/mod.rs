@@ -15,6 +15,7 @@
 //! | `lock_wait` | wait queues and deadlock detection | hooks |
 //! | `orphans` | rolling back abandoned transactions | a hook |
 //! | `pipelined` | write buffers kept as locks | its commands; hooks; `whole_records.rs` |
+//! | `preload` | one pass instead of a bulk write's lookups | a hook |
 //! | `rc_check_ts` | the isolation level `RCCheckTS` | hooks |
 //! | `shared_locks` | several holders of one lock | hooks; `whole_records.rs` |
 //! | `stages` | where a request spends its time | a hook |
@@ -52,6 +53,8 @@ mod options;
 pub mod orphans;
 #[cfg(not(core_only))]
 mod pipelined;
+#[cfg(not(core_only))]
+mod preload;
 mod rc_check_ts;
 #[cfg(not(core_only))]
 mod region_command;

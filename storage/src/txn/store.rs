@@ -93,7 +93,7 @@ impl<S: AnyStorage> TxnStore<S> {
         on_locked: hooks::OnLocked<'_>,
     ) -> Result<C::Response> {
         let mut attempt = self.begin(ctx, plan, &|key| (command.callbacks().covers)(&command, key)).await?;
-        let admitted = hooks::before_execute(&self.ext, plan, &attempt.region.reader, &mut attempt.locks);
+        let admitted = hooks::before_execute(&self.ext, plan, &mut attempt.region.reader, &mut attempt.locks);
         let input = attempt.input(&self.ext, ctx, quota);
         let executed = admitted.and_then(|()| command.execute(&input));
         hooks::check_result(&self.ext, plan, &input, executed.as_ref().map(|(_, changes)| &changes[..]), on_locked)?;

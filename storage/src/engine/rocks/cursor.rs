@@ -7,14 +7,19 @@ use crate::{Cursor, Error, Result};
 
 /// A cursor over a `RocksEngine` or its snapshot.
 pub struct RocksCursor<'a> {
-    iterator: DBRawIteratorWithThreadMode<'a, DB>,
+    /// `None` for a range that is known to be empty.
+    iterator: Option<DBRawIteratorWithThreadMode<'a, DB>>,
     /// RocksDB's word since the last move: it is asked several times at each pair, and every call into the library takes its time.
     valid: bool,
 }
 
 impl<'a> RocksCursor<'a> {
     pub(super) fn new(iterator: DBRawIteratorWithThreadMode<'a, DB>) -> Self {
-        Self { iterator, valid: false }
+        Self { iterator: Some(iterator), valid: false }
+    }
+
+    pub(super) fn empty() -> Self {
+        Self { iterator: None, valid: false }
     }
 }
 
@@ -43,8 +48,10 @@ pub(super) fn passing_options(lower: Option<&[u8]>, upper: Option<&[u8]>) -> Rea
 
 impl<'a> RocksCursor<'a> {
     fn go(&mut self, go: impl FnOnce(&mut DBRawIteratorWithThreadMode<'a, DB>)) {
-        go(&mut self.iterator);
-        self.valid = self.iterator.valid();
+        if let Some(iterator) = &mut self.iterator {
+            go(iterator);
+            self.valid = iterator.valid();
+        }
     }
 }
 
@@ -82,15 +89,18 @@ impl Cursor for RocksCursor<'_> {
     }
 
     fn key(&self) -> &[u8] {
-        self.iterator.key().expect("invariant: the caller checked that the cursor is valid")
+        self.iterator.as_ref().and_then(|it| it.key()).expect("invariant: the caller checked that the cursor is valid")
     }
 
     fn value(&self) -> &[u8] {
-        self.iterator.value().expect("invariant: the caller checked that the cursor is valid")
+        self.iterator
+            .as_ref()
+            .and_then(|it| it.value())
+            .expect("invariant: the caller checked that the cursor is valid")
     }
 
     fn status(&self) -> Result<()> {
-        self.iterator.status().map_err(|error| match error.kind() {
+        self.iterator.as_ref().map_or(Ok(()), |it| it.status()).map_err(|error| match error.kind() {
             ErrorKind::Incomplete => Error::ManyRecords,
             _ => from_rocks(error),
         })

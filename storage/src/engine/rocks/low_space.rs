@@ -15,6 +15,7 @@ use std::sync::{Arc, PoisonError};
 
 use super::error::from_rocks;
 use super::levels::{Levels, Table};
+use super::options::LEVEL_0_FILES;
 use super::{Inner, OpenMode, RocksEngine, RocksOptions};
 use crate::{Cf, Cursor, Reader, Result};
 
@@ -131,7 +132,9 @@ impl RocksEngine {
             return Ok(());
         }
         let buffer = self.inner.options.write_buffer_bytes as u64;
+        let level_0_files = if new.unit.is_some() { LEVEL_0_FILES } else { self.inner.options.level_0_files(cf) };
         let options = [
+            ("level0_file_num_compaction_trigger", level_0_files.to_string()),
             ("target_file_size_base", new.unit.unwrap_or(FILE_BYTES).to_string()),
             ("max_bytes_for_level_base", new.unit.unwrap_or(BASE_LEVEL_BYTES).to_string()),
             ("max_compaction_bytes", new.unit.unwrap_or(COMPACTION_BYTES).to_string()),

@@ -11,6 +11,7 @@ mod lock;
 mod low_space;
 mod open;
 mod options;
+mod preloaded;
 mod prime;
 mod reclaim;
 mod removals;
@@ -19,6 +20,7 @@ mod snapshot;
 mod stats;
 mod tables;
 mod wal;
+mod wal_space;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -139,8 +141,12 @@ impl RocksEngine {
         const FRAMING_BYTES: usize = 12;
         let capacity = batch.size_bytes() + wal::MARK_BYTES + (batch.len() + 2) * FRAMING_BYTES;
         let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(capacity);
+        let mut handles = [None; Cf::COUNT];
         for op in batch.ops() {
-            let handle = self.inner.handle(op.cf())?;
+            let handle = match &mut handles[op.cf() as usize] {
+                Some(handle) => *handle,
+                unknown => *unknown.insert(self.inner.handle(op.cf())?),
+            };
             match op {
                 Modify::Put { key, value, .. } => rocks.put_cf(handle, key, value),
                 Modify::Delete { key, .. } => rocks.delete_cf(handle, key),

@@ -11,6 +11,7 @@ use rocksdb::{Cache, ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME};
 use super::error::{from_io, from_open};
 use super::lock::OpenLock;
 use super::low_space::MayWrite;
+use super::wal_space::OldFiles;
 use super::{Inner, RocksEngine, RocksOptions, prime, tables, wal};
 use crate::engine::durable;
 use crate::engine::folder::{ACCEPT_LOSS, mark_primed, unmark_primed};
@@ -93,6 +94,7 @@ fn open(path: &Path, options: &RocksOptions, mode: OpenMode) -> Result<Inner> {
     let cannot_modify = || from_io("modify directory", path);
     let was_primed = unmark_primed(path).map_err(cannot_modify())?;
     plan.apply(path).map_err(cannot_modify())?;
+    let old_wals = OldFiles::hold(path);
     let db = DB::open_cf_descriptors(&database, path, descriptors).map_err(|error| {
         // The plan may have emptied WAL files.
         if was_primed && plan.is_empty() {
@@ -101,6 +103,7 @@ fn open(path: &Path, options: &RocksOptions, mode: OpenMode) -> Result<Inner> {
         from_open(path, error)
     })?;
     durable::remove_file(&path.join(ACCEPT_LOSS)).map_err(cannot_modify())?;
+    old_wals.free(path, options).map_err(cannot_modify())?;
     let inner = opened(db, path, block_cache, options);
     if prime::prime_recycled_files(&inner, options)? {
         mark_primed(path).map_err(cannot_modify())?;

@@ -19,6 +19,11 @@ const MAX_RANGE_TOMBSTONES: u32 = 500;
 /// The share of a memtable for its bloom filter, which spares most reads of a large store a search of the skip list.
 const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 
+/// The files in level 0 that start a compaction. Each rewrites the base level, whatever it adds to it.
+pub(super) const LEVEL_0_FILES: i32 = 4;
+/// The same for the column families with a store's values, which are most of what compactions write.
+const LEVEL_0_FILES_OF_VALUES: i32 = 8;
+
 /// Options of a database. All sizes are bytes; together they bound the memory that the database takes:
 /// `block_cache_bytes + total_write_buffer_bytes` plus a few MiB.
 #[derive(Clone)]
@@ -98,6 +103,11 @@ impl RocksOptions {
         Cache::new_lru_cache(self.block_cache_bytes)
     }
 
+    pub(super) fn level_0_files(&self, cf: Cf) -> i32 {
+        let has_values = matches!(cf, Cf::Default | Cf::Raw) && self.column_families.contains(&Cf::Raw);
+        if has_values { LEVEL_0_FILES_OF_VALUES } else { LEVEL_0_FILES }
+    }
+
     pub(super) fn database(&self) -> Options {
         let mut options = Options::default();
         options.create_if_missing(true);
@@ -129,6 +139,7 @@ impl RocksOptions {
             .expect("invariant: RocksDB has this option");
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(self.max_write_buffers);
+        options.set_level_zero_file_num_compaction_trigger(self.level_0_files(cf));
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_disable_auto_compactions(self.damaged);
         if self.compression {

@@ -8,8 +8,12 @@ use self_cell::self_cell;
 
 use super::cursor::{RocksCursor, passing_options, read_options};
 use super::error::from_rocks;
+use super::preloaded::Preloaded;
 use super::{Inner, RocksEngine};
 use crate::{Cf, Cursor, Reader, Result};
+
+/// The deleted or overwritten entries in a row at which a [`Reader::preload`] ends.
+const MAX_SKIPPED: u64 = 8;
 
 type BorrowedSnapshot<'a> = rocksdb::Snapshot<'a>;
 
@@ -25,11 +29,12 @@ self_cell!(
 #[derive(Clone)]
 pub struct RocksSnapshot {
     cell: Arc<OwnedSnapshot>,
+    preloaded: Vec<Arc<Preloaded>>,
 }
 
 impl RocksSnapshot {
     pub(super) fn take(inner: Arc<Inner>) -> Self {
-        Self { cell: Arc::new(OwnedSnapshot::new(inner, |inner| inner.db.snapshot())) }
+        Self { cell: Arc::new(OwnedSnapshot::new(inner, |inner| inner.db.snapshot())), preloaded: Vec::new() }
     }
 
     /// The engine that the snapshot was taken from.
@@ -47,6 +52,9 @@ impl Reader for RocksSnapshot {
     type Cursor<'a> = RocksCursor<'a>;
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
+        if let Some(value) = self.preloaded.iter().find_map(|range| range.get(cf, key)) {
+            return Ok(value);
+        }
         let handle = self.cell.borrow_owner().handle(cf)?;
         let value = self.cell.borrow_dependent().get_cf_opt(handle, key, ReadOptions::default()).map_err(from_rocks)?;
         Ok(value.map(Bytes::from))
@@ -73,10 +81,19 @@ impl Reader for RocksSnapshot {
     }
 
     fn versions_cursor(&self, lower: &[u8], upper: &[u8]) -> Result<RocksCursor<'_>> {
+        if self.preloaded.iter().any(|range| range.excludes(Cf::Write, lower, upper)) {
+            return Ok(RocksCursor::empty());
+        }
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(upper);
         let mut cursor = self.iterate(Cf::Write, options)?;
         cursor.seek(lower);
         Ok(cursor)
+    }
+
+    fn preload(&mut self, cf: Cf, lower: &[u8], upper: &[u8], max_pairs: usize) {
+        let cursor = self.limited_cursor(cf, Some(lower), Some(upper), MAX_SKIPPED).ok();
+        let range = cursor.map(|cursor| Arc::new(Preloaded::read(cursor, cf, (lower, upper), max_pairs)));
+        self.preloaded.extend(range);
     }
 }

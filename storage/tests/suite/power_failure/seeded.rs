@@ -88,6 +88,7 @@ impl Workload {
                 0 => engine.compact(*self.random.pick(&self.options.column_families)).unwrap(),
                 1 => self.acknowledge(mount, engine.sync()),
                 2 => self.acknowledge(mount, engine.flush()),
+                6 => engine.trim_wal().unwrap(),
                 3..6 if ingests => self.ingest(mount, &engine),
                 _ if self.random.below(sync_rarity) == 0 => self.write(mount, &engine, Sync),
                 _ => self.write(mount, &engine, Buffered),

@@ -414,3 +414,30 @@ fn the_marks_of_format_4_are_recognised() {
         }
     }
 }
+
+#[test]
+fn trimming_frees_only_the_unused_end_of_a_recycled_file() {
+    let [_, recycled] = presets();
+    let db = Database::new(recycled);
+    db.put("a", 150_000, Sync);
+    let length = || fs::metadata(db.wal()).unwrap().len();
+    assert!(length() > 800_000);
+    db.engine.trim_wal().unwrap();
+    assert!((215_000..300_000).contains(&length()), "{} bytes are left", length());
+
+    let copy = db.damaged(&db.wal(), |_| ());
+    let value = RocksEngine::open(copy.path(), db.options.clone()).unwrap().get(Cf::Raft, b"a").unwrap();
+    assert_eq!(value.map(|value| value.len()), Some(150_000));
+}
+
+#[test]
+fn an_old_file_with_a_second_name_keeps_its_content() {
+    for db in presets().map(Database::new) {
+        db.put("a", 500_000, Sync);
+        let copy = db.damaged(&db.wal(), |_| ());
+        let (wal, link) = (copy.path().join(db.wal().file_name().unwrap()), copy.path().join("operator's copy"));
+        fs::hard_link(&wal, &link).unwrap();
+        drop(RocksEngine::open(copy.path(), db.options.clone()).unwrap());
+        assert!(!wal.exists() && fs::read(link).unwrap() == fs::read(db.wal()).unwrap());
+    }
+}

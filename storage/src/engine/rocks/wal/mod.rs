@@ -20,14 +20,14 @@ mod plan;
 mod replay;
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use self::encoding::Batch;
 use self::files::{CURRENT, FIRST_MANIFEST, Files, manifest_name, wal_name};
 use self::manifest::Manifest;
 pub(super) use self::marks::{MARK_BYTES, Marks};
 use self::plan::{Plan, Step};
-use self::replay::{Observer, Replay};
+use self::replay::{Observer, Outcome, Replay};
 use super::error::from_io;
 use crate::{Error, Result};
 
@@ -80,12 +80,7 @@ fn inspect(database: &Path, observer: Observer) -> Result<(Plan, Option<String>)
     let files = Files::list(database).map_err(from_io("read", database))?;
     let Some(manifest) = read_manifest(database, &files, &mut plan)? else { return Ok((plan, None)) };
     let path_of = |number| database.join(wal_name(number));
-    let mut replay = Replay::new(Marks::of(database), &manifest, observer);
-    for &number in files.wals.range(manifest.first_live..) {
-        let path = path_of(number);
-        File::open(&path).and_then(|file| replay.read_file(number, file)).map_err(from_io("read", &path))?;
-    }
-    let outcome = replay.finish();
+    let outcome = replay(database, &files, &manifest, observer)?;
     let missing = files.missing_wal(&manifest, database);
     if missing.as_ref() > files.wals.last() {
         observer(None);
@@ -102,6 +97,26 @@ fn inspect(database: &Path, observer: Observer) -> Result<(Plan, Option<String>)
         plan.steps.push(Step::Truncate(wal_name(number), len));
     }
     Ok((plan, loss))
+}
+
+/// The newest WAL file of an open database that is not being written, and where its records end. `None` if in doubt.
+pub(super) fn end(database: &Path) -> Result<Option<(PathBuf, u64)>> {
+    let files = Files::list(database).map_err(from_io("read", database))?;
+    let Some(manifest) = read_manifest(database, &files, &mut Plan::default())? else { return Ok(None) };
+    let mut is_whole = true;
+    let outcome = replay(database, &files, &manifest, &mut |_| is_whole = false)?;
+    let end = outcome.replayed.filter(|(number, _)| files.wals.last() == Some(number));
+    let end = end.filter(|_| is_whole && outcome.corrupted_at.is_none());
+    Ok(end.map(|(number, offset)| (database.join(wal_name(number)), offset)))
+}
+
+fn replay(database: &Path, files: &Files, manifest: &Manifest, observer: Observer) -> Result<Outcome> {
+    let mut replay = Replay::new(Marks::of(database), manifest, observer);
+    for &number in files.wals.range(manifest.first_live..) {
+        let path = database.join(wal_name(number));
+        File::open(&path).and_then(|file| replay.read_file(number, file)).map_err(from_io("read", &path))?;
+    }
+    Ok(replay.finish())
 }
 
 /// `None` if the database is yet to be created.

@@ -27,6 +27,8 @@ pub(super) struct Outcome {
     pub(super) cuts: Vec<Position>,
     /// The end of the replay, if synced writes follow it.
     pub(super) corrupted_at: Option<Position>,
+    /// The end of the last replayed record.
+    pub(super) replayed: Option<Position>,
 }
 
 /// The state of one pass over all live files.
@@ -122,7 +124,7 @@ impl<'a> Replay<'a> {
             self.cuts.pop_if(|(file, _)| *file == self.file.number);
         }
         let end = self.end.or(self.replayed).unwrap_or((self.manifest.first_live, 0));
-        Outcome { cuts: self.cuts, corrupted_at: self.is_corrupted.then_some(end) }
+        Outcome { cuts: self.cuts, corrupted_at: self.is_corrupted.then_some(end), replayed: self.replayed }
     }
 
     fn is_synced(&self, file: u64) -> bool {
