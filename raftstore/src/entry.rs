@@ -5,6 +5,8 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+mod changes;
+
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{
@@ -64,6 +66,27 @@ pub fn admin_command(region: &Region, request: AdminRequest) -> RaftCmdRequest {
 /// # Errors
 /// Why this version cannot apply it.
 pub fn decode(entry: &Entry) -> Result<Command, String> {
+    decode_changes(entry).map_or_else(|| decode_any(entry), Ok)
+}
+
+/// The command of an entry that has only puts and deletes. Its keys and values share the entry's buffer.
+fn decode_changes(entry: &Entry) -> Option<Command> {
+    let (data, mut list) = (Some(&entry.data).filter(|_| entry.entry_type() == EntryType::EntryNormal)?, Vec::new());
+    let epoch = changes::visit(data, |cf, key, value| {
+        list.push(match (data.slice_ref(key), value) {
+            (key, Some(value)) => Modify::Put { cf, key, value: data.slice_ref(value) },
+            (key, None) => Modify::Delete { cf, key },
+        });
+    })?;
+    Some(Command { epoch, rule: EpochRule::DATA, body: Body::Write(Write::Changes(list)) })
+}
+
+/// Whether an entry begins as a write does. It reads only the first bytes.
+pub(crate) fn is_write(entry: &Entry) -> bool {
+    entry.entry_type() == EntryType::EntryNormal && changes::has_request(&entry.data)
+}
+
+fn decode_any(entry: &Entry) -> Result<Command, String> {
     let (command, raft) = match entry.entry_type() {
         EntryType::EntryNormal => match RaftCmdRequest::decode(entry.data.clone()) {
             Ok(command) => (command, None),
@@ -109,7 +132,10 @@ pub fn largest_id_of(entry: &Entry) -> Result<u64, String> {
     if entry.index == 0 || entry.data.is_empty() {
         return Ok(0);
     }
-    Ok(match decode(entry)?.body {
+    if entry.entry_type() == EntryType::EntryNormal && changes::visit(&entry.data, |_, _, _| ()).is_some() {
+        return Ok(0);
+    }
+    Ok(match decode_any(entry)?.body {
         Body::Admin(admin, _) => largest_id(&admin),
         Body::Write(_) => 0,
     })
@@ -228,6 +254,38 @@ mod tests {
         ]);
         for write in [Write::Changes(Vec::new()), changes, swap(None), swap(Some("")), swap(Some("old"))] {
             assert_eq!(read_back(&write), Ok(write));
+        }
+    }
+
+    #[test]
+    fn the_decoder_of_changes_agrees_with_the_general_one() {
+        let epoch = Some(RegionEpoch { conf_ver: 2, version: 300 });
+        let changes = Write::Changes(vec![
+            Modify::Put { cf: Cf::Default, key: "a".into(), value: vec![7; 130].into() },
+            Modify::Put { cf: Cf::Raw, key: "b".into(), value: Bytes::new() },
+            Modify::Delete { cf: Cf::Lock, key: "c".into() },
+            Modify::Delete { cf: Cf::Write, key: Bytes::new() },
+        ]);
+        let base = write_command(&Region { id: 1, region_epoch: epoch, ..Default::default() }, changes);
+        let mut extra = proto::extpb::EntryWrites::default();
+        extra.writes.push(Default::default());
+        let data = proto::Extended { base, extra }.encode_to_vec();
+
+        let is_decoded = |data: &[u8]| {
+            let entry = Entry { data: Bytes::copy_from_slice(data), ..Default::default() };
+            let parts = |command: Command| match command.body {
+                Body::Write(write) => (command.epoch, command.rule, Some(write)),
+                Body::Admin(..) => (command.epoch, command.rule, None),
+            };
+            let fast = decode_changes(&entry).map(parts);
+            fast.map(|fast| assert_eq!(decode_any(&entry).map(parts), Ok(fast), "{data:?}")).is_some()
+        };
+        assert!(is_decoded(&data));
+        for at in 0..data.len() {
+            is_decoded(&data[..at]);
+            for byte in 0..=u8::MAX {
+                is_decoded(&[&data[..at], &[byte], &data[at + 1..]].concat());
+            }
         }
     }
 

@@ -208,8 +208,9 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         taken.machine.finish_round(&mut effects)?;
         taken.mailbox.set_prefers_batching(taken.machine.prefers_batching());
         hooks::before_effects(&taken.machine, &self.router, &taken.mailbox);
+        let can_apply_wait = hooks::can_apply_wait(&effects.apply);
         self.dispatch(effects);
-        hooks::after_effects(&mut taken.machine, &self.router);
+        hooks::after_effects(&mut taken.machine, &self.router, can_apply_wait);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, bounded, select, tick};
+use crossbeam_channel::{Receiver, RecvError, Select, Sender, bounded, select, tick};
 use slog::{Logger, crit};
 use storage::Engine;
 
@@ -23,6 +23,7 @@ use crate::{
     build::StoreParts,
     env::Transport,
     error::{Error, Result},
+    ext::lazy_apply::Lingering,
     log_writer::LogWriter,
     poller::{RaftPoller, Round},
     worker::{LogDeleter, Worker},
@@ -56,8 +57,9 @@ pub fn start<E: Engine, T: Transport>(
         reader.run(&reader_stopped);
         Ok(())
     })?);
-    for (i, worker) in parts.apply_workers.into_iter().enumerate() {
-        others.push(watch.spawn(format!("apply-{i}"), "apply", || run_apply(worker))?);
+    let lingerings = Lingering::attach(&parts.router, parts.apply_workers.len());
+    for (i, (worker, lingering)) in parts.apply_workers.into_iter().zip(lingerings).enumerate() {
+        others.push(watch.spawn(format!("apply-{i}"), "apply", move || run_apply(worker, &lingering))?);
     }
     if let Some(deleter) = LogDeleter::in_front_of(&mut parts.workers) {
         others.push(watch.spawn("log-gc".to_owned(), "background", || deleter.run())?);
@@ -151,7 +153,7 @@ impl<E: Engine, T: Transport> PollerSlot<E, T> {
 
     /// The poller's own thread: works off the ready queue until it is asked to stop.
     fn run(&self) -> Result<()> {
-        while let Ok(first) = self.ready.recv() {
+        while let Ok(first) = receive(&self.ready) {
             let Ok(mut idle) = self.poller.lock() else { break };
             let Some(mut poller) = idle.take() else { break };
             if poller.round_from(first, usize::MAX)? == Round::Stop {
@@ -202,27 +204,37 @@ impl<E: Engine, T: Transport> Shortcut<E> for IdlePollers<E, T> {
     }
 }
 
+/// Like `recv`, which spins and yields before it sleeps, and so takes the processor from the next stage.
+fn receive<T>(queue: &Receiver<T>) -> std::result::Result<T, RecvError> {
+    let mut select = Select::new();
+    select.recv(queue);
+    select.select().recv(queue)
+}
+
 fn run_log_writer<E: Engine, T: Transport>(mut writer: LogWriter<E, T>) -> Result<()> {
     let tasks = writer.tasks().clone();
-    while let Ok(first) = tasks.recv() {
+    while let Ok(first) = receive(&tasks) {
         writer.round_from(first)?;
     }
     Ok(())
 }
 
-fn run_apply<E: Engine>(mut worker: ApplyWorker<E>) -> Result<()> {
+fn run_apply<E: Engine>(mut worker: ApplyWorker<E>, lingering: &Lingering) -> Result<()> {
     worker.watch_probes();
     let (tasks, probes) = (worker.tasks().clone(), worker.probes.clone());
     let mut queues = Select::new();
-    queues.recv(&tasks);
+    let task = queues.recv(&tasks);
     queues.recv(&probes);
     loop {
-        queues.ready();
-        match tasks.try_recv() {
-            Ok(first) => worker.round_from(first)?,
-            Err(TryRecvError::Empty) => worker.round()?,
-            Err(TryRecvError::Disconnected) => return Ok(()),
-        };
+        let ready = queues.select();
+        if ready.index() != task {
+            let Ok(probe) = ready.recv(&probes) else { return Ok(()) };
+            worker.add_probe(probe);
+            worker.run_round(None)?;
+            continue;
+        }
+        let Ok(first) = ready.recv(&tasks) else { return Ok(()) };
+        lingering.after(first, |first| worker.round_from(first), || tasks.is_empty())?;
     }
 }
 

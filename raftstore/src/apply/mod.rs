@@ -181,7 +181,7 @@ impl<E: Engine> ApplyWorker<E> {
         self.run_round(Some(first))
     }
 
-    fn run_round(&mut self, first: Option<ApplyWork>) -> Result<usize> {
+    pub(crate) fn run_round(&mut self, first: Option<ApplyWork>) -> Result<usize> {
         self.gauge.begin();
         let done = self.apply_waiting(first);
         self.gauge.end();

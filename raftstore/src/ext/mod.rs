@@ -11,12 +11,14 @@
 //! | `data_events` | Emits events for a region's writes, on which change feeds build |
 //! | [`disk`] | Limits writes to full disks, and moves leadership away from slow ones |
 //! | `drain` | Transfers leadership before a shutdown, or away from a corrupted replica |
+//! | `early_compaction` | Compacts a busy log before the Raft engine flushes its entries |
 //! | [`exact_split`] | Splits between raw keys that no encoding separates |
 //! | [`expiry`] | Deletes expired raw keys through the log |
 //! | [`flashback`] | Rejects other requests during a flashback |
 //! | [`health`] | Reports which regions serve |
 //! | `hibernate` | Stops the ticks and heartbeats of idle regions |
 //! | [`keyspace`] | Assigns a region to a keyspace |
+//! | `lazy_apply` | Lets followers apply in batches |
 //! | `leadership` | Chooses a leader's successor, whatever the reason for the transfer |
 //! | [`lease`] | Serves reads without a quorum, under a leader lease |
 //! | [`liveness`] | Tracks which other stores are alive |
@@ -38,6 +40,7 @@ mod current_voters;
 mod data_events;
 pub mod disk;
 mod drain;
+mod early_compaction;
 pub mod exact_split;
 pub mod expiry;
 pub mod flashback;
@@ -46,6 +49,7 @@ pub mod health;
 mod hibernate;
 pub(crate) mod hooks;
 pub mod keyspace;
+pub(crate) mod lazy_apply;
 mod leadership;
 pub mod lease;
 pub mod liveness;

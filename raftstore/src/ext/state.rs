@@ -137,6 +137,7 @@ pub(crate) struct SharedExtensions {
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,
     pub(super) disks: Disks,
+    pub(super) early_compaction: super::early_compaction::EarlyCompaction,
     pub(super) catch_up: super::catch_up::Budgets,
     pub(super) catching_up: super::catch_up::CatchingUp,
 }
@@ -149,6 +150,7 @@ pub(crate) struct RouterExtensions<E: Engine> {
     pub(super) checks: Checks<E::Snapshot>,
     pub(super) round: Mutex<Round>,
     pub(super) watchdog: super::watchdog::Watchdog,
+    pub(super) apply_alarms: super::lazy_apply::Alarms,
 }
 
 impl<E: Engine> RouterExtensions<E> {
@@ -161,6 +163,7 @@ impl<E: Engine> RouterExtensions<E> {
             checks: Checks::new(),
             round,
             watchdog: super::watchdog::Watchdog::new(config),
+            apply_alarms: Default::default(),
         }
     }
 }

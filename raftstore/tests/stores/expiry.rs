@@ -143,3 +143,26 @@ fn nothing_is_deleted_if_the_log_since_the_scan_is_compacted() {
     assert!(matches!(deleted.error(), Refusal::ServerIsBusy { .. }));
     assert_keys(&mut cluster, &["a"]);
 }
+
+#[test]
+fn early_compactions_wait_for_a_sweep() {
+    let (mut cluster, leader) = with_config(Config { log_gc_ticks: 10_000, ..Config::default() });
+    let router = cluster.store(leader).parts.as_ref().unwrap().router.clone();
+    router.compact_logs_early(1);
+    write(&mut cluster, leader, vec![expiring("a", 50)]);
+    let (mut expirer, scanned) = (expirer(&mut cluster, leader), applied(&mut cluster, leader));
+    let sweep = expirer.due(50).remove(0);
+    let mut step = Box::pin(expirer.step(sweep));
+    let mut poll = || step.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(poll().is_pending());
+    cluster.settle();
+
+    // The sweep has its snapshot, and is slow to scan it.
+    (0..10).for_each(|_| write(&mut cluster, leader, vec![expiring("b", 99)]));
+    cluster.tick(3);
+    assert!(poll().is_pending());
+    cluster.settle();
+    assert!(poll().is_ready());
+    assert_keys(&mut cluster, &["b"]);
+    assert!(router.statuses()[0].truncated > scanned);
+}

@@ -85,6 +85,33 @@ fn nothing_is_cut_off_that_a_member_lacks_2c() {
 }
 
 #[test]
+fn an_early_compaction_frees_enough_and_keeps_what_a_member_lacks() {
+    let mut cluster = Cluster::with_config(Layout::default(), Config { log_gc_ticks: 10_000, ..Config::default() });
+    let leader = cluster.elect(None);
+    let (away, (initial, _)) = (leader % 3 + 1, bounds(&mut cluster, leader));
+    let router = cluster.store(leader).parts.as_ref().unwrap().router.clone();
+    router.compact_logs_early(2_000);
+    put_many(&mut cluster, 10);
+    cluster.tick(2);
+    assert_eq!(bounds(&mut cluster, leader).0, initial);
+
+    router.compact_logs_early(0);
+    put_many(&mut cluster, 100);
+    cluster.tick(1);
+    let reached = bounds(&mut cluster, away).1;
+    router.compact_logs_early(2_000);
+    cluster.isolated.insert(away);
+    put_many(&mut cluster, 100);
+    cluster.tick(3);
+    assert_eq!(bounds(&mut cluster, leader).0, reached - 1);
+
+    cluster.isolated.clear();
+    cluster.tick(10);
+    let (truncated, last) = bounds(&mut cluster, away);
+    assert!(last - truncated < 5, "the log still has the entries {truncated} to {last}");
+}
+
+#[test]
 fn a_store_comes_back_with_its_short_log_2c() {
     let (mut cluster, leader) = cluster();
     put_many(&mut cluster, 40);

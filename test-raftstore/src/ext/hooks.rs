@@ -107,6 +107,11 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
             sim.stores.get(&store).filter(|store| store.ext.is_paced).and_then(|store| store.running.as_ref());
         running.inspect(|running| running.parts.router.set_entry_quotas(1024 << (sim.seed % 3)));
     }
+    if sim.settings.ext.combined && sim.seed % 7 < 2 {
+        let running =
+            sim.stores.get(&store).filter(|store| store.ext.is_paced).and_then(|store| store.running.as_ref());
+        running.inspect(|running| running.parts.router.compact_logs_early(128 << (sim.seed % 4)));
+    }
 }
 
 /// Called when a region's data on a store reflects exactly the entries up to `applied`.

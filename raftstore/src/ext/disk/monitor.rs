@@ -235,8 +235,11 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// Adds the write of a queued probe to the batch. Returns whether there was one.
     pub(in crate::ext) fn probe_disk(&mut self) -> bool {
-        let Ok(Probe) = self.probes.try_recv() else { return false };
+        self.probes.try_recv().map(|probe| self.add_probe(probe)).is_ok()
+    }
+
+    /// Adds the write of a probe that the driver has already received.
+    pub(crate) fn add_probe(&mut self, _: Probe) {
         self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
-        true
     }
 }

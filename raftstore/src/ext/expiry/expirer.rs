@@ -152,6 +152,8 @@ impl<E: Engine, S: AnyStorage> Expirer<E, S> {
 
     /// Reads as the leader, because the data of a replica that restores a snapshot need not match its applied index.
     async fn delete_next(&self, sweep: &Sweep) -> Result<(Page, usize)> {
+        // The leader checks the deletion against the entries after the snapshot.
+        let _entries = self.router.meta().ext.early_compaction.hold();
         let region = self.storage.reader(&sweep.ctx, ReadFrom::Leader).await?;
         let page = self.scan(&region, sweep)?;
         if page.expired.is_empty() {

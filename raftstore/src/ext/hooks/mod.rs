@@ -52,7 +52,8 @@ pub(crate) use store::{
 };
 pub(crate) use tick::{
     TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
-    intercept_tick, log_needed_after, may_apply, may_request_snapshot, may_tick_raft, on_ready, on_tick,
+    can_apply_wait, intercept_tick, log_needed_after, may_apply, may_request_snapshot, may_tick_raft, on_ready,
+    on_tick,
 };
 pub(crate) use worker::{
     after_apply_round, after_apply_split, after_apply_write, around_apply_write, before_apply_round,

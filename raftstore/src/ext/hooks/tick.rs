@@ -62,6 +62,7 @@ pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
 /// regions were all woken.
 pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
     peer.measure_for_catch_up(effects);
+    peer.compact_log_early();
     peer.track_current_voters();
     peer.maybe_hibernate(missed, effects);
 }
@@ -117,10 +118,16 @@ pub(crate) fn before_effects<E: Engine>(peer: &Peer<E>, router: &Router<E>, mail
     router.set_asleep(peer.region_id(), mailbox, peer.is_asleep());
 }
 
-/// The poller has dispatched the round's effects.
-pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>) {
+/// Whether an apply worker may delay these tasks.
+pub(crate) fn can_apply_wait(tasks: &[crate::message::ApplyWork]) -> bool {
+    tasks.iter().all(crate::ext::lazy_apply::can_wait)
+}
+
+/// The poller has dispatched the round's effects, about which [`can_apply_wait`] was asked.
+pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>, can_apply_wait: bool) {
     if let Some(command) = peer.take_command_for_target() {
         router.admin(*command);
     }
     router.wake_apply_waiter();
+    router.hurry_apply(peer, can_apply_wait);
 }

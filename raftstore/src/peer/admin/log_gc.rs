@@ -138,25 +138,34 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(crate) fn on_log_gc_tick(&mut self) {
+        let Some(bounds) = self.compactable_log() else { return };
+        let Some(to) = self.log_gc.compact_to(bounds, &self.context.config) else { return };
+        self.propose_tick_compaction(to);
+    }
+
+    /// The state of the log, if this peer may propose a compaction now.
+    pub(crate) fn compactable_log(&mut self) -> Option<LogBounds> {
         if !self.is_leader() {
-            return;
+            return None;
         }
         // One compaction at a time. If commits are slower than ticks, repeats would pile up ahead of clients' writes.
         if (self.node.raft.term(), self.applied_index()) < self.log_gc.last_tick_proposal {
-            return;
+            return None;
         }
         let needed_after = self.needed_after_snapshots();
         let needed_after = needed_after.min(crate::ext::hooks::log_needed_after(self));
         let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
-        let bounds = LogBounds {
+        Some(LogBounds {
             first: self.node.store().truncated().index + 1,
             last: self.node.raft.last_index(),
             applied: self.applied_index(),
             replicated: members.min().unwrap_or_default(),
             needed_after,
             bytes: self.node.store().log_bytes(),
-        };
-        let Some(to) = self.log_gc.compact_to(bounds, &self.context.config) else { return };
+        })
+    }
+
+    pub(crate) fn propose_tick_compaction(&mut self, to: u64) {
         if self.propose_compaction(to) {
             self.log_gc.last_tick_proposal = (self.node.raft.term(), self.node.raft.last_index());
         }
