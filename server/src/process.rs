@@ -25,8 +25,11 @@ const TASKS_END: Duration = Duration::from_secs(2);
 const ARENAS: i32 = 4;
 
 /// From this size on a buffer is mapped by itself, and goes back to the system when it is freed. By default the allocator keeps them once it has seen
-/// a few, and a store that has sent large answers never got smaller again.
-const MAPPED_BYTES: i32 = 512 << 10;
+/// a few, and a store that has sent large answers never got smaller again. Memtables grow in blocks of 1 MiB, which stay below it.
+const MAPPED_BYTES: i32 = 2 << 20;
+
+/// The free memory that an arena keeps: a flushed memtable's, whose successor would otherwise take a page fault for every 4 KiB.
+const KEPT_BYTES: i32 = 20 << 20;
 
 /// Threads for scans and other long work. Each takes some hundred KiB while it scans, and there are not that many processors.
 const POOL_THREADS: usize = 64;
@@ -37,6 +40,7 @@ fn tame_allocator() {
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, ARENAS);
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT_BYTES);
     }
 }
 

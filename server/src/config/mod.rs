@@ -207,7 +207,8 @@ pub struct RaftstoreConfig {
     /// Appends queued per destination store, and as many other Raft messages; Raft resends what is dropped. Range: 16
     /// to 2^24.
     pub send_queue_capacity: usize,
-    /// How often a leader checks whether to compact its log. Range: 1ms to 1h.
+    /// How often a leader checks whether to compact its log. A busy log is also compacted in between, unless this is
+    /// above the default. Range: 1ms to 1h.
     pub log_gc_interval: Millis,
     /// Entries that justify a compaction at once; fewer wait for later checks. Range: 1 to 2^32.
     pub log_gc_threshold: u64,
@@ -268,6 +269,13 @@ impl Default for RaftstoreConfig {
             store_heartbeat: Millis(10_000),
             region_heartbeat: Millis(60_000),
         }
+    }
+}
+
+impl RaftstoreConfig {
+    /// The argument of `Router::compact_logs_early`. An operator who lengthens the interval wants logs to be kept.
+    pub(crate) fn early_compaction_bytes(&self) -> u64 {
+        if self.log_gc_interval.0 <= Self::default().log_gc_interval.0 { 256 << 10 } else { 0 }
     }
 }
 

@@ -24,6 +24,14 @@ fn defaults_are_valid_and_print_as_they_read() {
 }
 
 #[test]
+fn a_longer_log_gc_interval_disables_early_compaction() {
+    let bytes = |interval| {
+        parse(&format!("[raftstore]\nlog-gc-interval = \"{interval}\"")).unwrap().raftstore.early_compaction_bytes()
+    };
+    assert!(bytes("3s") > 0 && bytes("1h") == 0);
+}
+
+#[test]
 fn sizes_and_durations_take_units_or_plain_numbers() {
     let config = parse(
         "[storage]\nmax-key-size = 4096\nblock-cache = \"1GiB\"\n[raftstore]\nraft-tick = \"1s\"\nstore-heartbeat = 2500\n",

@@ -95,11 +95,15 @@ pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node>
     }
     let mut pruner = tokio::task::JoinSet::new();
     pruner.spawn(kept_engines::prune_all(dir.path().to_owned(), kv.clone(), log.clone()));
+    let closing_log = log.clone();
     let node = replicated::start(ports, engines, membership, extras, settings, log, move || {
         drop((reclaimer, pruner));
         // Raft first: nothing that the data has seen may be missing from the log.
         raft.sync()?;
         kv.flush()?;
+        if let Err(error) = raft.trim_wal() {
+            slog::info!(closing_log, "the Raft engine's WAL is freed at once"; "reason" => %error);
+        }
         raft.flush()?;
         drop(dir);
         Ok(())

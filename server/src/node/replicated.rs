@@ -58,6 +58,10 @@ const SCHEDULER_PATIENCE: Duration = Duration::from_secs(30);
 const REMEMBERED_WAIT: Duration = Duration::from_millis(500);
 /// How long a store that stops waits for others to lead its regions. With a majority there it takes some milliseconds.
 const HAND_OVER: Duration = Duration::from_secs(2);
+/// After its transfers, a store that stops redirects clients until none has come for this long.
+const REDIRECT_PAUSE: Duration = Duration::from_millis(20);
+/// It does so for at most this many pauses.
+const REDIRECT_PAUSES: usize = 25;
 
 /// Why a store is not ready until the scheduler has responded.
 pub(super) const UNREGISTERED: &str = "not registered: waiting for the scheduler";
@@ -135,6 +139,7 @@ pub async fn start<E: Engine>(
     if let Some(limit) = memory_limit {
         router.scale_entry_quotas(limit.percent());
     }
+    router.compact_logs_early(config.raftstore.early_compaction_bytes());
 
     let limits = super::standalone::limits(config);
     let (servers, servers_stop) = stop::pair();
@@ -390,6 +395,7 @@ fn no_thread(error: std::io::Error) -> Error {
 /// Sees to it that others lead what this store leads, if there is anybody who can.
 async fn hand_over<E: Engine>(router: &Router<E>, log: &Logger) {
     let (open, mut all_done) = mpsc::channel::<()>(1);
+    let transfers = router.metrics().transfers_begun.get();
     for region_id in router.region_ids() {
         let open = open.clone();
         router.hand_over(region_id, Box::new(move || drop(open)));
@@ -399,6 +405,20 @@ async fn hand_over<E: Engine>(router: &Router<E>, log: &Logger) {
         Ok(_) => info!(log, "finished transferring leadership"),
         Err(_) => {
             warn!(log, "leader transfer timed out, shutting down anyway"; "waited" => %humantime::format_duration(HAND_OVER))
+        }
+    }
+    if router.metrics().transfers_begun.get() > transfers {
+        redirect_clients(|| router.metrics().commands_refused.get()).await;
+    }
+}
+
+/// Keeps serving while clients still come. They follow `NotLeader` at once, but back off after a closed connection.
+pub(super) async fn redirect_clients(rejected_commands: impl Fn() -> u64) {
+    for _ in 0..REDIRECT_PAUSES {
+        let before = rejected_commands();
+        tokio::time::sleep(REDIRECT_PAUSE).await;
+        if rejected_commands() == before {
+            return;
         }
     }
 }

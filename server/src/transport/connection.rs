@@ -15,6 +15,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use super::queue::SendQueue;
+use super::tasks::Tasks;
 use super::{Addresses, Lookup, Unreachable};
 use crate::identity::Identity;
 use crate::metrics::Metrics;
@@ -64,9 +65,16 @@ pub(crate) async fn channel(
     dialer: impl Into<Dialer>,
     address: &str,
 ) -> Result<InterceptedService<Channel, Identity>, String> {
-    let Dialer { identity, security } = dialer.into();
+    dial(dialer.into(), address, |endpoint| endpoint).await
+}
+
+async fn dial(
+    Dialer { identity, security }: Dialer,
+    address: &str,
+    configure: impl FnOnce(Endpoint) -> Endpoint,
+) -> Result<InterceptedService<Channel, Identity>, String> {
     let endpoint = store_endpoint(&security, address).map_err(|e| format!("address `{address}`: {e}"))?;
-    let channel = KEEPALIVE.connect(endpoint).await.map_err(|e| {
+    let channel = KEEPALIVE.connect(configure(endpoint)).await.map_err(|e| {
         let cause = std::error::Error::source(&e).map_or_else(|| e.to_string(), ToString::to_string);
         format!("{address}: {cause}")
     })?;
@@ -86,6 +94,7 @@ pub(super) struct Connection<A, U> {
     pub dialer: Dialer,
     pub store_id: u64,
     pub queue: Arc<SendQueue>,
+    pub tasks: Tasks,
     /// Rung when the other store is heard from, so that a backoff ends early.
     pub heard_from: Arc<Notify>,
     pub addresses: A,
@@ -114,7 +123,7 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
         let (mut failures, mut has_left) = (0_u64, false);
         loop {
             let mut longest = LONGEST_BACKOFF;
-            match self.attempt().await {
+            match self.tasks.drive(self.attempt()).await {
                 // For good, as a rule. A scheduler that has lost its disk may have taken it back.
                 Ended::Gone => {
                     if !std::mem::replace(&mut has_left, true) {
@@ -162,8 +171,8 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
             Lookup::Gone => return Ended::Gone,
             Lookup::Unknown(reason) => return Ended::Failed(reason),
         };
-        let client = match connect(self.dialer.clone(), &address).await {
-            Ok(client) => client,
+        let client = match dial(self.dialer.clone(), &address, |it| it.executor(self.tasks.clone())).await {
+            Ok(channel) => TikvClient::new(channel),
             Err(reason) => return Ended::Failed(reason),
         };
         info!(self.log, "connected"; "to_store" => self.store_id, "addr" => &address);

@@ -54,6 +54,12 @@ fn as_append(message: &RaftMessage) -> Option<&Message> {
     message.message.as_ref().filter(|inner| inner.msg_type() == MessageType::MsgAppend)
 }
 
+/// Whether a message has so few entries that a thread of any stage may write it to the socket.
+pub(super) fn is_small(message: &RaftMessage) -> bool {
+    let entries = as_append(message).map_or(&[][..], |append| &append.entries);
+    entries.iter().map(|entry| entry.data.len()).sum::<usize>() <= SMALL_APPEND_BYTES
+}
+
 /// Whether a message must not overtake its region's appends. That would be safe, but a transfer, a replica read,
 /// hibernation, a merge or a removal would find the peer without the entries or the commit index that it needs.
 fn follows_appends(message: &RaftMessage) -> bool {

@@ -12,6 +12,7 @@ mod connection;
 mod dispatch_tests;
 mod lanes;
 mod queue;
+mod tasks;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use connection::Dialer;
 pub(crate) use connection::{channel, connect, store_endpoint};
 pub(crate) use lanes::QUEUE_BYTES;
 use queue::SendQueue;
+use tasks::Tasks;
 
 /// Stores that are written to at a time. Messages are answered whichever store they claim to come from, and each of those takes a queue and a task.
 const LINKS: usize = 1024;
@@ -67,6 +69,7 @@ pub trait Unreachable: Clone + Send + Sync + 'static {
 /// One store's queue and the bell that ends a backoff.
 struct Link {
     queue: Arc<SendQueue>,
+    tasks: Tasks,
     heard_from: Arc<Notify>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -170,7 +173,9 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
             if outbox.messages.is_empty() {
                 continue;
             }
-            let too_large = outbox.link.queue.push(&mut outbox.messages);
+            let is_lone = matches!(&outbox.messages[..], [only] if lanes::is_small(only));
+            let mut push = || outbox.link.queue.push(&mut outbox.messages);
+            let too_large = if is_lone { outbox.link.tasks.run_after(push) } else { push() };
             let dropped = &self.shared.metrics.raft_dropped;
             if too_large > 0 {
                 error!(self.shared.log, "dropped Raft messages larger than server.grpc-max-message-size";
@@ -261,11 +266,12 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
             return None;
         }
         let queue = SendQueue::new(self.queue_capacity, self.max_message_size);
-        let heard_from = Arc::new(Notify::new());
+        let (heard_from, tasks) = (Arc::new(Notify::new()), Tasks::new(self.runtime.clone()));
         let connection = Connection {
             dialer: self.dialer.clone(),
             store_id,
             queue: queue.clone(),
+            tasks: tasks.clone(),
             heard_from: heard_from.clone(),
             addresses: self.addresses.clone(),
             unreachable: self.unreachable.clone(),
@@ -274,7 +280,7 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
             max_message_size: self.max_message_size,
         };
         let task = self.runtime.spawn(connection.run());
-        let link = Arc::new(Link { queue, heard_from, task });
+        let link = Arc::new(Link { queue, tasks, heard_from, task });
         links.insert(store_id, link.clone());
         Some(link)
     }

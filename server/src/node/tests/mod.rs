@@ -184,3 +184,13 @@ async fn changed_keys(client: &Client, feed: &mut client::ChangeFeed) -> Vec<Byt
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_stops_redirects_clients_while_they_come_but_not_for_ever() {
+    for (clients_come_ms, expected_ms) in [(0, 20), (90, 120), (u64::MAX, 500)] {
+        let start = tokio::time::Instant::now();
+        let elapsed_ms = || start.elapsed().as_millis() as u64;
+        crate::node::replicated::redirect_clients(|| elapsed_ms().min(clients_come_ms)).await;
+        assert_eq!(elapsed_ms(), expected_ms);
+    }
+}
