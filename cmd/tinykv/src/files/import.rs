@@ -1,12 +1,18 @@
-//! `tinykv import`: writes the pairs of a checked input in batches, in the file's order.
+//! `tinykv import`: writes the pairs of a checked input in batches.
+//!
+//! Several batches are in flight, but never two with the same key, so the last row with a key wins. The record of the
+//! progress counts only the batches before the first unfinished one.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use clap::Args;
 use client::{CallError, Client, Mode};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 
 use super::options::ReadOptions;
 use super::plan::{Entries, Plan};
@@ -19,6 +25,8 @@ use crate::error::{Error, Result};
 /// A batch ends when it reaches either limit. It is one transaction, unless it is raw.
 const BATCH_PAIRS: usize = 1000;
 const BATCH_BYTES: usize = 1 << 20;
+/// Enough to keep the stages of a write busy, and few enough for a small store's request memory.
+const BATCHES_IN_FLIGHT: usize = 4;
 /// Keys and pairs up to these sizes are not tried on the cluster first.
 const SMALL_KEY_BYTES: usize = 1 << 10;
 const SMALL_PAIR_BYTES: usize = 64 << 10;
@@ -46,6 +54,19 @@ pub struct Import {
 struct Record {
     pairs: u64,
     written: u64,
+}
+
+/// A batch that is being written. Dropping it cancels the write.
+struct InFlight {
+    keys: BTreeSet<Bytes>,
+    pairs: u64,
+    expired: JoinHandle<Result<u64, CallError>>,
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.expired.abort();
+    }
 }
 
 impl Import {
@@ -81,7 +102,13 @@ impl Import {
             eprintln!("resuming after {} that an interrupted import wrote; --restart writes all", pair_count(skipped));
         }
         let mut record = Record { pairs, written: skipped };
-        let expired = self.write_rest(client, &plan, &mut record, path.as_deref()).await.inspect_err(|_| {
+        let mut in_flight = VecDeque::new();
+        let written = self.write_rest(client, &plan, &mut record, path.as_deref(), &mut in_flight).await;
+        // After an error, a cancelled batch would leave locks, or take effect after the next run's rows.
+        for batch in &mut in_flight {
+            let _written_again_on_resume = (&mut batch.expired).await;
+        }
+        let expired = written.inspect_err(|_| {
             eprintln!("stopped after {} of {}; run the command again to resume", record.written, pair_count(pairs));
         })?;
         if let Some(path) = &path {
@@ -125,14 +152,21 @@ impl Import {
             read.map_err(|error| rejected(*key_line, "key", longest.key.len(), "storage.max-key-size", error))?;
         }
         if largest.size() > SMALL_PAIR_BYTES {
-            let written = self.write(client, vec![largest.clone()]).await;
+            let written = write(client, self.raw, vec![largest.clone()]).await;
             written.map_err(|error| rejected(*pair_line, "pair", largest.size(), "raftstore.max-entry-size", error))?;
         }
         Ok(())
     }
 
     /// Writes the pairs after `record.written`, and returns how many of them had expired.
-    async fn write_rest(&self, client: &Client, plan: &Plan, record: &mut Record, path: Option<&Path>) -> Result<u64> {
+    async fn write_rest(
+        &self,
+        client: &Client,
+        plan: &Plan,
+        record: &mut Record,
+        path: Option<&Path>,
+        in_flight: &mut VecDeque<InFlight>,
+    ) -> Result<u64> {
         let style = ProgressStyle::with_template("{bar:40} {human_pos}/{human_len} pairs  {eta} left");
         let bar = ProgressBar::new(record.pairs).with_style(style.expect("invariant: the template is valid"));
         let (mut entries, mut expired, mut can_save) = (plan.entries(), 0, true);
@@ -142,49 +176,59 @@ impl Import {
         loop {
             let batch = next_batch(&mut entries)?;
             plan.source.check_unchanged()?;
-            if batch.is_empty() {
-                bar.finish_and_clear();
-                return Ok(expired);
-            }
-            let length = batch.len() as u64;
-            expired += self.write(client, batch).await?;
-            record.written += length;
-            bar.set_position(record.written);
-            if can_save && record.written < record.pairs {
-                let saved = path.ok_or_else(|| "HOME is not set".to_owned()).and_then(|path| {
-                    progress::save(path, record).map_err(|error| format!("{}: {error}", path.display()))
-                });
-                if let Err(reason) = saved {
+            let keys: BTreeSet<Bytes> = batch.iter().map(|entry| entry.key.clone()).collect();
+            let conflict = in_flight.iter().rposition(|other| batch.is_empty() || !other.keys.is_disjoint(&keys));
+            let to_finish = conflict.map_or(usize::from(in_flight.len() == BATCHES_IN_FLIGHT), |at| at + 1);
+            for mut oldest in std::iter::from_fn(|| in_flight.pop_front()).take(to_finish) {
+                expired += (&mut oldest.expired).await.expect("invariant: a write does not panic")?;
+                record.written += oldest.pairs;
+                bar.set_position(record.written);
+                if can_save
+                    && record.written < record.pairs
+                    && let Err(reason) = save(path, record)
+                {
                     can_save = false;
                     bar.suspend(|| eprintln!("note: cannot record progress ({reason}); XDG_STATE_HOME sets where"));
                 }
             }
+            if batch.is_empty() {
+                bar.finish_and_clear();
+                return Ok(expired);
+            }
+            let (client, is_raw, pairs) = (client.clone(), self.raw, batch.len() as u64);
+            let expired = tokio::spawn(async move { write(&client, is_raw, batch).await });
+            in_flight.push_back(InFlight { keys, pairs, expired });
         }
     }
+}
 
-    /// Writes one batch, and returns how many of its pairs had expired.
-    async fn write(&self, client: &Client, mut batch: Vec<Entry>) -> Result<u64, CallError> {
-        if self.raw {
-            let (expires, length) = (batch.iter().any(|entry| entry.expires_at.is_some()), batch.len());
-            let now = if expires { client.cluster_time().await?.as_secs() } else { 0 };
-            batch.retain(|entry| entry.expires_at.is_none_or(|time| time > now));
-            let expired = (length - batch.len()) as u64;
-            let with_ttl = |entry: Entry| (entry.key, entry.value, entry.expires_at.map_or(0, |time| time - now));
-            client.raw().batch_put_with_ttl(batch.into_iter().map(with_ttl).collect::<Vec<_>>()).await?;
-            return Ok(expired);
-        }
-        let transactions = client.transactions();
-        let written = transactions.transact(Mode::OPTIMISTIC, |txn| {
-            let batch = batch.clone();
-            Box::pin(async move {
-                for entry in batch {
-                    txn.put(entry.key, entry.value).await?;
-                }
-                Ok(0)
-            })
-        });
-        written.await
+fn save(path: Option<&Path>, record: &Record) -> Result<(), String> {
+    let path = path.ok_or("HOME is not set")?;
+    progress::save(path, record).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Writes one batch, and returns how many of its pairs had expired.
+async fn write(client: &Client, is_raw: bool, mut batch: Vec<Entry>) -> Result<u64, CallError> {
+    if is_raw {
+        let (expires, length) = (batch.iter().any(|entry| entry.expires_at.is_some()), batch.len());
+        let now = if expires { client.cluster_time().await?.as_secs() } else { 0 };
+        batch.retain(|entry| entry.expires_at.is_none_or(|time| time > now));
+        let expired = (length - batch.len()) as u64;
+        let with_ttl = |entry: Entry| (entry.key, entry.value, entry.expires_at.map_or(0, |time| time - now));
+        client.raw().batch_put_with_ttl(batch.into_iter().map(with_ttl).collect::<Vec<_>>()).await?;
+        return Ok(expired);
     }
+    let transactions = client.transactions();
+    let written = transactions.transact(Mode::OPTIMISTIC, |txn| {
+        let batch = batch.clone();
+        Box::pin(async move {
+            for entry in batch {
+                txn.put(entry.key, entry.value).await?;
+            }
+            Ok(0)
+        })
+    });
+    written.await
 }
 
 fn next_batch(entries: &mut Entries) -> Result<Vec<Entry>> {

@@ -138,13 +138,7 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
             }
             rest = rest.trim_start_matches(is_padding);
         } else {
-            let mut is_escaped = false;
-            let end = rest.find(|c| {
-                let ends = matches!(c, '\r' | '\n') || (c == dialect.delimiter && !is_escaped);
-                is_escaped = dialect.is_postgres && !dialect.has_quotes && c == '\\' && !is_escaped;
-                ends
-            });
-            let (text, after) = rest.split_at(end.unwrap_or(rest.len()));
+            let (text, after) = rest.split_at(end_of_unquoted(rest, dialect).unwrap_or(rest.len()));
             field.push_str(if dialect.trims_end { text.trim_end_matches(is_padding) } else { text });
             rest = after;
         }
@@ -156,4 +150,17 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
         }
     }
     Err(source.error(line, format!("the row has more than {MAX_FIELDS} fields")))
+}
+
+/// The offset of the delimiter or line end after a field without quotes.
+fn end_of_unquoted(text: &str, dialect: Dialect) -> Option<usize> {
+    let (has_escapes, mut is_escaped) = (dialect.is_postgres && !dialect.has_quotes, false);
+    if dialect.delimiter.is_ascii() && !has_escapes {
+        return memchr::memchr3(dialect.delimiter as u8, b'\r', b'\n', text.as_bytes());
+    }
+    text.find(|c| {
+        let ends = matches!(c, '\r' | '\n') || (c == dialect.delimiter && !is_escaped);
+        is_escaped = has_escapes && c == '\\' && !is_escaped;
+        ends
+    })
 }

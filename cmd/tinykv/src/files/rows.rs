@@ -41,6 +41,7 @@ impl Decoding {
         let decoded = match self {
             Self::PostgresCsv { is_bytea } if is_bytea[column] => postgres::csv_bytea(text).ok_or("expected bytea"),
             Self::Literal | Self::PostgresCsv { .. } => Ok(Bytes::copy_from_slice(text.as_bytes())),
+            Self::Escapes if !text.contains('\\') => Ok(Bytes::copy_from_slice(text.as_bytes())),
             Self::Escapes => unescape(text).ok_or(
                 "a backslash must be followed by xNN or another backslash; --backslashes literal keeps backslashes \
                  as text",

@@ -221,7 +221,7 @@ impl Lines<'_> {
         let mut searched = 0;
         loop {
             let rest = &self.text.as_bytes()[self.taken..];
-            match rest[searched..].iter().position(|byte| matches!(byte, b'\n' | b'\r')).map(|end| searched + end) {
+            match memchr::memchr2(b'\n', b'\r', &rest[searched..]).map(|end| searched + end) {
                 // The LF of a CR LF may be in the next chunk.
                 Some(end) if &rest[end..] == b"\r" && self.state == State::Reading => searched = end,
                 Some(end) => return Ok(end + if rest[end..].starts_with(b"\r\n") { 2 } else { 1 }),

@@ -119,7 +119,7 @@ impl Spelling {
         }
         let mut line = String::with_capacity(key.len() + value.len() + 8);
         for field in [key, value].into_iter().chain(self.has_expiry.then(|| expiry.as_deref().unwrap_or_default())) {
-            if field.contains(needs_quotes) {
+            if needs_quotes.iter().any(|special| field.contains(*special)) {
                 line.extend(["\"", field.replace('"', "\"\"").as_str(), "\""]);
             } else {
                 line.push_str(field);
@@ -134,6 +134,11 @@ impl Spelling {
 
 /// Bytes as text. Only backslashes, invisible characters and bytes that are not UTF-8 are escaped.
 pub fn readable(bytes: &[u8]) -> String {
+    // Without an early exit, this loop is vectorised.
+    let is_plain = bytes.iter().fold(true, |all, byte| all & matches!(byte, b' '..=b'~') & (*byte != b'\\'));
+    if is_plain && let Ok(text) = str::from_utf8(bytes) {
+        return text.to_owned();
+    }
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
@@ -207,9 +212,6 @@ fn is_plain_number(text: &str) -> bool {
 fn resembles_number_or_date(text: &str) -> bool {
     let is_digit = |c: char| matches!(c, '0'..='9' | '０'..='９');
     let is_symbol = |c: char| is_digit(c) || c.is_whitespace() || ".,:/+-%()$€£¥".contains(c);
-    if !text.chars().all(|c| c.is_ascii_alphabetic() || is_symbol(c)) || !text.contains(is_digit) {
-        return false;
-    }
     let abbreviates = |names: &[&str], word: &str| {
         let is_start = |name: &&str| name.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
         word.len() >= 3 && names.iter().any(is_start)
@@ -220,14 +222,16 @@ fn resembles_number_or_date(text: &str) -> bool {
         words().any(|word| abbreviates(&MONTHS, word))
             || text.split(|c| !is_digit(c)).filter(|number| !number.is_empty()).count() > 1
     };
-    words().all(|word| {
+    // Most text fails at its first word, so the words come first.
+    let has_only_date_words = words().all(|word| {
         ["", "am", "pm"].iter().any(|known| word.eq_ignore_ascii_case(known))
             || abbreviates(&MONTHS, word)
             || (abbreviates(&WEEKDAYS, word) && has_date())
             // An exponent, or the separator between a date and a time.
             || (matches!(word, "e" | "E" | "T") && !text.starts_with(word))
             || (word == "t" && text.contains(':') && text.starts_with(is_digit))
-    })
+    });
+    has_only_date_words && text.chars().all(|c| c.is_ascii_alphabetic() || is_symbol(c)) && text.contains(is_digit)
 }
 
 /// Control characters, line separators, bidirectional overrides, the byte order mark and noncharacters.

@@ -90,3 +90,18 @@ async fn an_import_resumes_only_with_the_same_pairs_cluster_and_kind() {
     assert!(interrupt("import - --raw", &table).contains("resuming after 1000 pairs"));
     assert!(!interrupt("import - --raw --restart", &table).contains("resuming"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_row_with_a_key_wins_although_batches_overlap() {
+    let cluster = one_store("1MiB").await;
+    // Each key ends a large batch, and is all of a small one that would overtake it.
+    let large: String = (0..999).map(|number| format!("z{number},{}\n", "v".repeat(500))).collect();
+    for kind in ["-", "- --raw"] {
+        for key in ["a", "b", "c"] {
+            tinykv(&cluster, &format!("import {kind}"), &format!("key,value\n{large}{key},old\n{key},new\n")).unwrap();
+        }
+        let exported = tinykv(&cluster, &format!("export --format csv {kind}"), "").unwrap();
+        let rows = exported.lines().skip(1).take(3).map(|row| row.trim_end_matches(','));
+        assert_eq!(Vec::from_iter(rows), ["a,new", "b,new", "c,new"]);
+    }
+}
