@@ -376,7 +376,7 @@ release-programs: setup-cluster
 	@OPTIMIZE=1 bash scripts/build.sh
 
 .PHONY: bench-etcd
-bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir BASELINE=dir; OUT=dir for etcd.json)
+bench-etcd: $(benchmarked) setup-go ## compare throughput and latency with etcd on this machine (PARTS=go,rust,bulk CLIENTS=1,16,64,256 BULK_CLIENTS=8 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir BASELINE=dir; OUT=dir for etcd.json)
 	$(bench) etcd
 
 .PHONY: bench-reads
@@ -406,7 +406,7 @@ bench-chart: setup-chart ## draw the performance page's chart from the results o
 	  docs/reference/performance.svg
 
 .PHONY: bench-client
-bench-client: $(benchmarked) ## compare the project's client with the tikv-client crate, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
+bench-client: $(benchmarked) setup-go ## compare the project's client with the tikv-client crate and client-go, also during splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
 	$(bench) client
 
 .PHONY: bench-changes

@@ -14,15 +14,15 @@ for name in etcd txn; do
   [[ -f $RESULTS/$name.json ]] || die "$RESULTS/$name.json is missing; write it with: make bench-$name OUT=$RESULTS"
 done
 
-# A line for each operation with 1 and 64 clients: its label, and the ratio, lowest and highest of each client.
+# A line for each operation with 1, 8 and 64 clients: its label, and the ratio, lowest and highest of each client.
 # shellcheck disable=SC2016 # the variables are jq's
 rows=$(jq -rs '
   add as $all
-  | ["put", "get", "scan", "transaction", "hot-transaction"][] as $operation
-  | (1, 64) as $clients
+  | ["put", "get", "scan", "transaction", "hot-transaction", "batch-put", "large-transaction"][] as $operation
+  | (1, 8, 64) as $clients
   | [$all[] | select(.operation == $operation and .clients == $clients)] as $row
   | select($row != [] and [$operation, $clients] != ["hot-transaction", 1])
-  | ($operation | sub("hot-transaction"; "4 hot keys")) as $name
+  | ($operation | sub("hot-transaction"; "4 hot keys") | sub("large-transaction"; "large txn") | sub("-"; " ")) as $name
   | ["\"\($name)\\n\($clients) client\(if $clients == 1 then "" else "s" end)\""]
     + [("go", "rust", "own") as $client | first(($row[] | select(.client == $client)), {}) | .ratio, .lowest, .highest]
   | map(. // "NaN")
@@ -34,7 +34,7 @@ chart=$(
 \$rows << END
 $rows
 END
-set terminal svg size 900,380 font "sans-serif,13" background "white"
+set terminal svg size 1000,380 font "sans-serif,13" background "white"
 set title "Throughput relative to etcd (median and range)"
 set key top right
 set border 3
