@@ -33,6 +33,11 @@ pub trait Transport: Clone + Send + 'static {
     fn send(&mut self, message: RaftMessage);
     /// Called once after each round: what was queued should leave now.
     fn flush(&mut self);
+    /// Replaces `flush` after a round for several clients. Sharing a frame with later messages then matters more than
+    /// the delay.
+    fn flush_batched(&mut self) {
+        self.flush();
+    }
 }
 
 /// Ids for the new regions of a split, one set for each; or why there are none.

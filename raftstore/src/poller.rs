@@ -274,7 +274,10 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
     /// # Errors
     /// See [`RaftPoller::round`].
     pub fn finish_round(&mut self) -> Result<()> {
-        self.transport.flush();
+        match self.taken.iter().any(|taken| taken.machine.prefers_batching()) {
+            true => self.transport.flush_batched(),
+            false => self.transport.flush(),
+        }
         if let PersistRoute::Inline(writer) = &mut self.persist
             && !self.write_tasks.is_empty()
         {

@@ -153,7 +153,8 @@ impl<E: Engine, T: Transport> PollerSlot<E, T> {
 
     /// The poller's own thread: works off the ready queue until it is asked to stop.
     fn run(&self) -> Result<()> {
-        while let Ok(first) = receive(&self.ready) {
+        // This thread serves a busy store, and the yields of `recv` let more requests join a round.
+        while let Ok(first) = self.ready.recv() {
             let Ok(mut idle) = self.poller.lock() else { break };
             let Some(mut poller) = idle.take() else { break };
             if poller.round_from(first, usize::MAX)? == Round::Stop {

@@ -58,6 +58,10 @@ impl<A: Addresses, U: Unreachable> raftstore::Transport for RaftTransport<A, U> 
     fn flush(&mut self) {
         RaftTransport::flush(self);
     }
+
+    fn flush_batched(&mut self) {
+        self.hand_over(false);
+    }
 }
 
 /// Where messages of other stores go.

@@ -169,11 +169,16 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
 
     /// Hands everything buffered to the connections and wakes them.
     pub fn flush(&mut self) {
+        self.hand_over(true);
+    }
+
+    /// With `may_write`, the calling thread writes a lone small message to its socket.
+    pub(crate) fn hand_over(&mut self, may_write: bool) {
         for (&store_id, outbox) in &mut self.outboxes {
             if outbox.messages.is_empty() {
                 continue;
             }
-            let is_lone = matches!(&outbox.messages[..], [only] if lanes::is_small(only));
+            let is_lone = may_write && matches!(&outbox.messages[..], [only] if lanes::is_small(only));
             let mut push = || outbox.link.queue.push(&mut outbox.messages);
             let too_large = if is_lone { outbox.link.tasks.run_after(push) } else { push() };
             let dropped = &self.shared.metrics.raft_dropped;
