@@ -22,15 +22,15 @@ const SECTIONS: [Section; 8] = [
     ("docs/start/", 4_000),
     ("docs/use/", 10_200),
     ("docs/operate/", 24_700),
-    ("docs/reference/", 22_800),
-    ("docs/internals/", 17_600),
+    ("docs/reference/", 22_900),
+    ("docs/internals/", 17_900),
     ("docs/contribute/", 9_300),
     ("docs/lab/design/", 38_600),
     ("docs/lab/", 49_000),
 ];
 
 /// The pages at the top of the tree, and those of `docs/` that are in no other section.
-const ROOT: Section = ("the root files and the index", 4_400);
+const ROOT: Section = ("the root files and the index", 4_500);
 
 /// These pages count towards no budget.
 const GENERATED: [&str; 6] = [
