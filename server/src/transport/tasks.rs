@@ -127,6 +127,7 @@ mod tests {
     use super::*;
 
     /// Adds a task that reports the thread on which it has received each message.
+    #[allow(clippy::disallowed_methods, reason = "the tests send two messages at a time")]
     fn echo(tasks: &Tasks) -> (mpsc::UnboundedSender<()>, mpsc::UnboundedReceiver<thread::ThreadId>) {
         let ((input, mut messages), (threads, output)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         tasks.execute(Box::pin(async move {

@@ -1,5 +1,7 @@
 //! The operations that the benchmarks compare, and how each Rust client performs them.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use bytes::Bytes;
 use client::{Mode, Pair};
 use proto::kvrpcpb::{Context, RawBatchGetRequest, RawGetRequest, RawPutRequest, RawScanRequest};
@@ -31,7 +33,8 @@ pub fn key(number: u64) -> Bytes {
 
 /// Random bytes for adjacent new keys under a random prefix.
 fn new_rows() -> Vec<Pair> {
-    let (mut values, mut random) = (vec![0; BULK_BYTES], SmallRng::from_rng(&mut rand::rng()));
+    static BATCHES: AtomicU64 = AtomicU64::new(0);
+    let (mut values, mut random) = (vec![0; BULK_BYTES], SmallRng::seed_from_u64(BATCHES.fetch_add(1, Relaxed)));
     random.fill(&mut values[..]);
     let (mut values, prefix) = (Bytes::from(values), random.random::<u64>());
     (0..PAIRS).map(|row| (format!("rows/{prefix:016x}/{row:03}").into(), values.split_to(ROW_BYTES))).collect()
