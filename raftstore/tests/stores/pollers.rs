@@ -1,7 +1,9 @@
-//! Several pollers that write the log for themselves.
+//! Pollers that write the log for themselves, and how they flush the transport.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use proto::metapb::Region;
 use proto::raft_serverpb::{RaftMessage, StoreIdent};
 use raftstore::{
     Config, Engines, RequestHeader, StoreParts, Transport, Write, WriteCommand,
@@ -30,20 +32,68 @@ impl Transport for Interrupted {
     }
 }
 
-fn start(engines: &Engines<MemEngine>, transport: Interrupted) -> StoreParts<MemEngine, Interrupted> {
+/// Records that a batch was flushed.
+#[derive(Clone, Default)]
+struct BatchedFlush(Arc<AtomicBool>);
+
+impl Transport for BatchedFlush {
+    fn send(&mut self, _: RaftMessage) {}
+
+    fn flush(&mut self) {}
+
+    fn flush_batched(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+fn start<T: Transport>(engines: &Engines<MemEngine>, transport: T) -> StoreParts<MemEngine, T> {
     let layout = Layout { pollers: 2, log_writer: false, ..Layout::default() };
     let snapshots = SnapshotStore::new(Arc::new(MemDir::new()), engines.kv.clone());
     let reports = Arc::new(Reports::default());
     raftstore::build(Config::default(), layout, engines.clone(), snapshots, transport, reports, &logger()).unwrap()
 }
 
+/// The disk of a store that is the only member of a region.
+fn bootstrapped() -> (Engines<MemEngine>, Region) {
+    let region = bootstrap::initial_regions(&[1], &mut (10..)).unwrap().remove(0);
+    let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
+    bootstrap::write_ident(&engines, &StoreIdent { cluster_id: 1, store_id: 1, ..Default::default() }).unwrap();
+    bootstrap::create_initial_peer(&engines, 1, &region).unwrap();
+    (engines, region)
+}
+
+fn header(region: &Region) -> RequestHeader {
+    let (epoch, peer) = (region.region_epoch.unwrap(), region.peers[0]);
+    RequestHeader { region_id: region.id, epoch, peer, ..Default::default() }
+}
+
+#[test]
+fn a_round_for_several_clients_flushes_as_a_batch() {
+    let ((engines, region), transport) = (bootstrapped(), BatchedFlush::default());
+    let mut parts = start(&engines, transport.clone());
+    let mut is_batched_with = |clients| {
+        for _ in 0..100 {
+            parts.router.tick();
+            while parts.pollers[0].round(usize::MAX).unwrap() != Round::Handled(0) {
+                parts.apply_workers[0].round().unwrap();
+            }
+        }
+        transport.0.store(false, Relaxed);
+        for _ in 0..clients {
+            let write = Write::Changes(vec![put("k", "v")]);
+            let callback = Box::new(|result: raftstore::Result<_, raftstore::Refusal>| drop(result.unwrap()));
+            parts.router.write(WriteCommand { header: header(&region), write, callback });
+        }
+        parts.pollers[0].round(usize::MAX).unwrap();
+        transport.0.load(Relaxed)
+    };
+    assert_eq!([1, 2, 1].map(&mut is_batched_with), [false, true, false]);
+}
+
 /// The second poller works on while the first one is about to write, and then the power fails.
 #[test]
 fn no_poller_answers_for_what_another_one_has_not_written() {
-    let regions = bootstrap::initial_regions(&[1], &mut (10..)).unwrap();
-    let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
-    bootstrap::write_ident(&engines, &StoreIdent { cluster_id: 1, store_id: 1, ..Default::default() }).unwrap();
-    bootstrap::create_initial_peer(&engines, 1, &regions[0]).unwrap();
+    let (engines, region) = bootstrapped();
     let transport = Interrupted::default();
     let mut parts = start(&engines, transport.clone());
     let (mut second, mut first) = (parts.pollers.pop().unwrap(), parts.pollers.pop().unwrap());
@@ -56,11 +106,9 @@ fn no_poller_answers_for_what_another_one_has_not_written() {
     }
     let answers: Arc<Mutex<Vec<&str>>> = Arc::default();
     let write = {
-        let (router, answers, region) = (parts.router.clone(), answers.clone(), regions[0].clone());
+        let (router, answers) = (parts.router.clone(), answers.clone());
         move |key: &'static str| {
-            let (epoch, peer) = (region.region_epoch.unwrap(), region.peers[0]);
-            let header = RequestHeader { region_id: region.id, epoch, peer, ..Default::default() };
-            let answers = answers.clone();
+            let (header, answers) = (header(&region), answers.clone());
             let callback = Box::new(move |result: raftstore::Result<_, raftstore::Refusal>| {
                 result.expect("accepted");
                 answers.lock().unwrap().push(key);
