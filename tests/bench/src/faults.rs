@@ -45,8 +45,10 @@ pub async fn run() {
                 }
             }
         };
-        push("longest gap", "ms", Some(Goal::AtMost(0.5)), |(phase, _)| phase.gap_millis);
-        push("p99", "ms", Some(Goal::AtMost(0.5)), |(phase, _)| phase.p99_millis);
+        // In a restart, neither system waits for an election timeout.
+        let goal = Some(Goal::AtMost(if part == "restart" { 0.7 } else { 0.5 }));
+        push("longest gap", "ms", goal, |(phase, _)| phase.gap_millis);
+        push("p99", "ms", goal, |(phase, _)| phase.p99_millis);
         push("retried puts", "", None, |(phase, _)| phase.errors as f64);
         if part != "crash" {
             push("duration", "s", None, |(_, duration)| duration.as_secs_f64());
