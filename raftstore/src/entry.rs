@@ -71,7 +71,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
 
 /// The command of an entry that has only puts and deletes. Its keys and values share the entry's buffer.
 fn decode_changes(entry: &Entry) -> Option<Command> {
-    let (data, mut list) = (Some(&entry.data).filter(|_| entry.entry_type() == EntryType::EntryNormal)?, Vec::new());
+    let (data, mut list) = (normal_data(entry)?, Vec::new());
     let epoch = changes::visit(data, |cf, key, value| {
         list.push(match (data.slice_ref(key), value) {
             (key, Some(value)) => Modify::Put { cf, key, value: data.slice_ref(value) },
@@ -83,7 +83,12 @@ fn decode_changes(entry: &Entry) -> Option<Command> {
 
 /// Whether an entry begins as a write does. It reads only the first bytes.
 pub(crate) fn is_write(entry: &Entry) -> bool {
-    entry.entry_type() == EntryType::EntryNormal && changes::has_request(&entry.data)
+    normal_data(entry).is_some_and(|data| changes::has_request(data))
+}
+
+/// The encoded command of an entry that is not a conf change.
+fn normal_data(entry: &Entry) -> Option<&Bytes> {
+    (entry.entry_type() == EntryType::EntryNormal).then_some(&entry.data)
 }
 
 fn decode_any(entry: &Entry) -> Result<Command, String> {
@@ -132,7 +137,7 @@ pub fn largest_id_of(entry: &Entry) -> Result<u64, String> {
     if entry.index == 0 || entry.data.is_empty() {
         return Ok(0);
     }
-    if entry.entry_type() == EntryType::EntryNormal && changes::visit(&entry.data, |_, _, _| ()).is_some() {
+    if normal_data(entry).and_then(|data| changes::visit(data, |_, _, _| ())).is_some() {
         return Ok(0);
     }
     Ok(match decode_any(entry)?.body {

@@ -101,16 +101,14 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
     sim.start_feed_check(store);
     sim.note_return(store);
     sim.repeat_consent(store);
-    // The workloads are too small to exhaust the default quotas.
-    if sim.settings.ext.combined && sim.seed % 5 == 4 {
-        let running =
-            sim.stores.get(&store).filter(|store| store.ext.is_paced).and_then(|store| store.running.as_ref());
-        running.inspect(|running| running.parts.router.set_entry_quotas(1024 << (sim.seed % 3)));
+    // The workloads are too small to reach the default quotas and thresholds.
+    let paced = sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced);
+    let Some(running) = paced.and_then(|store| store.running.as_ref()) else { return };
+    if sim.seed % 5 == 4 {
+        running.parts.router.set_entry_quotas(1024 << (sim.seed % 3));
     }
-    if sim.settings.ext.combined && sim.seed % 7 < 2 {
-        let running =
-            sim.stores.get(&store).filter(|store| store.ext.is_paced).and_then(|store| store.running.as_ref());
-        running.inspect(|running| running.parts.router.compact_logs_early(128 << (sim.seed % 4)));
+    if sim.seed % 7 < 2 {
+        running.parts.router.compact_logs_early(128 << (sim.seed % 4));
     }
 }
 

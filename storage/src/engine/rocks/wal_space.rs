@@ -3,7 +3,7 @@
 //! A file system that discards freed blocks keeps the disk busy meanwhile, so a restart would hold up the syncs of other
 //! stores on that disk. Owner: the thread that opens or closes the database. Invariant: no live record is freed.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -23,8 +23,7 @@ pub(super) struct OldFiles(Vec<File>);
 impl OldFiles {
     /// A file that cannot be opened is left out, and is freed at once.
     pub(super) fn hold(database: &Path) -> Self {
-        let paths = fs::read_dir(database).into_iter().flatten().flatten().map(|entry| entry.path());
-        let wals = paths.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
+        let wals = wal::paths(database).into_iter().flatten();
         Self(wals.filter_map(|path| File::options().write(true).open(path).ok()).collect())
     }
 

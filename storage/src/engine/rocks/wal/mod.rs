@@ -110,6 +110,11 @@ pub(super) fn end(database: &Path) -> Result<Option<(PathBuf, u64)>> {
     Ok(end.map(|(number, offset)| (database.join(wal_name(number)), offset)))
 }
 
+/// All WAL files, including those that are kept for reuse.
+pub(super) fn paths(database: &Path) -> std::io::Result<Vec<PathBuf>> {
+    Ok(Files::list(database)?.wals.iter().map(|number| database.join(wal_name(*number))).collect())
+}
+
 fn replay(database: &Path, files: &Files, manifest: &Manifest, observer: Observer) -> Result<Outcome> {
     let mut replay = Replay::new(Marks::of(database), manifest, observer);
     for &number in files.wals.range(manifest.first_live..) {
