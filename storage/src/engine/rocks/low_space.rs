@@ -15,14 +15,13 @@ use std::sync::{Arc, PoisonError};
 
 use super::error::from_rocks;
 use super::levels::{Levels, Table};
-use super::options::LEVEL_0_FILES;
+use super::options::{LEVEL_0_FILES, MAX_FILE_BYTES};
 use super::{Inner, OpenMode, RocksEngine, RocksOptions};
 use crate::{Cf, Cursor, Reader, Result};
 
-/// RocksDB's defaults for `target_file_size_base`, `max_bytes_for_level_base` and `max_compaction_bytes`.
-const FILE_BYTES: u64 = 64 << 20;
+/// RocksDB's defaults for `max_bytes_for_level_base` and `max_compaction_bytes`.
 const BASE_LEVEL_BYTES: u64 = 256 << 20;
-const COMPACTION_BYTES: u64 = 25 * FILE_BYTES;
+const COMPACTION_BYTES: u64 = 25 * MAX_FILE_BYTES;
 /// RocksDB has seven levels by default.
 const LAST_LEVEL: i32 = 6;
 /// The smallest size limit.
@@ -120,7 +119,7 @@ impl RocksEngine {
         {
             return Ok(None);
         }
-        let mut unit = FILE_BYTES;
+        let mut unit = MAX_FILE_BYTES;
         while unit > MIN_UNIT && !may_write(UNITS * unit) {
             unit /= 2;
         }
@@ -131,11 +130,11 @@ impl RocksEngine {
         if *current == new {
             return Ok(());
         }
-        let buffer = self.inner.options.write_buffer_bytes as u64;
+        let (buffer, file) = (self.inner.options.write_buffer_bytes as u64, self.inner.options.file_bytes());
         let level_0_files = if new.unit.is_some() { LEVEL_0_FILES } else { self.inner.options.level_0_files(cf) };
         let options = [
             ("level0_file_num_compaction_trigger", level_0_files.to_string()),
-            ("target_file_size_base", new.unit.unwrap_or(FILE_BYTES).to_string()),
+            ("target_file_size_base", new.unit.map_or(file, |unit| file.min(unit)).to_string()),
             ("max_bytes_for_level_base", new.unit.unwrap_or(BASE_LEVEL_BYTES).to_string()),
             ("max_compaction_bytes", new.unit.unwrap_or(COMPACTION_BYTES).to_string()),
             ("write_buffer_size", new.unit.map_or(buffer, |unit| buffer.min(2 * unit)).to_string()),

@@ -21,8 +21,12 @@ const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 
 /// The files in level 0 that start a compaction. Each rewrites the base level, whatever it adds to it.
 pub(super) const LEVEL_0_FILES: i32 = 4;
-/// The same for the column families with a store's values, which are most of what compactions write.
-const LEVEL_0_FILES_OF_VALUES: i32 = 8;
+/// The same for a store's values and versions, which are most of the bytes and of the keys that compactions write.
+const LEVEL_0_FILES_OF_DATA: i32 = 8;
+
+/// The bounds of an SST file's target size. A compaction rewrites whole files, so they are no larger than a memtable.
+const MIN_FILE_BYTES: u64 = 16 << 20;
+pub(super) const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Options of a database. All sizes are bytes; together they bound the memory that the database takes:
 /// `block_cache_bytes + total_write_buffer_bytes` plus a few MiB.
@@ -104,8 +108,12 @@ impl RocksOptions {
     }
 
     pub(super) fn level_0_files(&self, cf: Cf) -> i32 {
-        let has_values = matches!(cf, Cf::Default | Cf::Raw) && self.column_families.contains(&Cf::Raw);
-        if has_values { LEVEL_0_FILES_OF_VALUES } else { LEVEL_0_FILES }
+        let has_data = matches!(cf, Cf::Default | Cf::Write | Cf::Raw) && self.column_families.contains(&Cf::Raw);
+        if has_data { LEVEL_0_FILES_OF_DATA } else { LEVEL_0_FILES }
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        (self.write_buffer_bytes as u64).clamp(MIN_FILE_BYTES, MAX_FILE_BYTES)
     }
 
     pub(super) fn database(&self) -> Options {
@@ -140,6 +148,7 @@ impl RocksOptions {
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(self.max_write_buffers);
         options.set_level_zero_file_num_compaction_trigger(self.level_0_files(cf));
+        options.set_target_file_size_base(self.file_bytes());
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_disable_auto_compactions(self.damaged);
         if self.compression {

@@ -147,3 +147,14 @@ fn a_refused_round_leaves_no_limits_on_an_engine_that_is_not_fitted() {
     engine.fit_compactions(&|_| false).unwrap();
     assert!(base_level() < unlimited);
 }
+
+#[test]
+fn with_ample_space_a_file_is_no_larger_than_a_memtable() {
+    let directory = TempDir::new().unwrap();
+    let engine = filled(&directory, 1);
+    write(&engine, |batch| batch.delete(Cf::Raw, key(1)));
+    engine.compact(Cf::Raw).unwrap();
+    drop(engine);
+    let largest = sst_files(&directory).into_iter().map(|(_, bytes)| bytes).max().unwrap();
+    assert_eq!(largest >> 20, options().write_buffer_bytes as u64 >> 20);
+}
