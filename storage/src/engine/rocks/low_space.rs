@@ -15,13 +15,12 @@ use std::sync::{Arc, PoisonError};
 
 use super::error::from_rocks;
 use super::levels::{Levels, Table};
-use super::options::{LEVEL_0_FILES, MAX_FILE_BYTES};
+use super::options::{COMPACTION_BYTES, LEVEL_0_FILES, MAX_FILE_BYTES};
 use super::{Inner, OpenMode, RocksEngine, RocksOptions};
 use crate::{Cf, Cursor, Reader, Result};
 
-/// RocksDB's defaults for `max_bytes_for_level_base` and `max_compaction_bytes`.
+/// RocksDB's default for `max_bytes_for_level_base`.
 const BASE_LEVEL_BYTES: u64 = 256 << 20;
-const COMPACTION_BYTES: u64 = 25 * MAX_FILE_BYTES;
 /// RocksDB has seven levels by default.
 const LAST_LEVEL: i32 = 6;
 /// The smallest size limit.

@@ -24,9 +24,12 @@ pub(super) const LEVEL_0_FILES: i32 = 4;
 /// The same for a store's values and versions, which are most of the bytes and of the keys that compactions write.
 const LEVEL_0_FILES_OF_DATA: i32 = 8;
 
-/// The bounds of an SST file's target size. A compaction rewrites whole files, so they are no larger than a memtable.
+/// An SST file's target size is a memtable's, within these bounds. A compaction rewrites whole files, so small ones
+/// save work, but each takes a file descriptor.
 const MIN_FILE_BYTES: u64 = 16 << 20;
 pub(super) const MAX_FILE_BYTES: u64 = 64 << 20;
+/// The most that a compaction reads while space is ample.
+pub(super) const COMPACTION_BYTES: u64 = 25 * MAX_FILE_BYTES;
 
 /// Options of a database. All sizes are bytes; together they bound the memory that the database takes:
 /// `block_cache_bytes + total_write_buffer_bytes` plus a few MiB.
@@ -136,7 +139,8 @@ impl RocksOptions {
         options.set_keep_log_file_num(4);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);
-        options.set_skip_stats_update_on_db_open(true);
+        // `reclaim.rs` needs the files' counts of tombstones. RocksDB reads those of the top 20 files, at the open or never.
+        options.set_skip_stats_update_on_db_open(false);
         options
     }
 
@@ -149,6 +153,7 @@ impl RocksOptions {
         options.set_max_write_buffer_number(self.max_write_buffers);
         options.set_level_zero_file_num_compaction_trigger(self.level_0_files(cf));
         options.set_target_file_size_base(self.file_bytes());
+        options.set_max_compaction_bytes(COMPACTION_BYTES);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_disable_auto_compactions(self.damaged);
         if self.compression {

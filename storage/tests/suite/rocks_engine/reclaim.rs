@@ -43,16 +43,19 @@ fn every_kind_of_deletion_frees_its_space() {
         (|batch| (1..2 * KEYS).for_each(|n| batch.delete_range(Cf::Raw, key(n), key(n + 1))), 1),
     ];
     for (case, (delete, left)) in deletions.into_iter().enumerate() {
-        for restarts in [false, true] {
+        for (flushes, restarts) in [(false, false), (false, true), (true, true)] {
             let directory = TempDir::new().unwrap();
             let mut engine = filled(&directory);
             write(&engine, delete);
+            if flushes {
+                engine.flush().unwrap();
+            }
             if restarts {
                 drop(engine);
                 engine = open(&directory);
             }
             engine.reclaim_space(&|_| true).unwrap();
-            assert!((left..left + 15).contains(&stored(&engine)), "{case}, {restarts}: {}", stored(&engine));
+            assert!((left..left + 15).contains(&stored(&engine)), "{case}, {flushes}, {restarts}: {}", stored(&engine));
             assert!(engine.get(Cf::Raw, &key(0)).unwrap().is_some());
         }
     }
