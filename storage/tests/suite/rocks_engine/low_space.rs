@@ -149,12 +149,18 @@ fn a_refused_round_leaves_no_limits_on_an_engine_that_is_not_fitted() {
 }
 
 #[test]
-fn with_ample_space_a_file_is_no_larger_than_a_memtable() {
-    let directory = TempDir::new().unwrap();
-    let engine = filled(&directory, 1);
-    write(&engine, |batch| batch.delete(Cf::Raw, key(1)));
-    engine.compact(Cf::Raw).unwrap();
-    drop(engine);
-    let largest = sst_files(&directory).into_iter().map(|(_, bytes)| bytes).max().unwrap();
-    assert_eq!(largest >> 20, options().write_buffer_bytes as u64 >> 20);
+fn with_ample_space_the_size_of_files_follows_the_write_buffer() {
+    for (is_fitted, buffer_mib, file_mib) in [(true, 8, 16), (true, 20, 20), (false, 20, 20)] {
+        let directory = TempDir::new().unwrap();
+        drop(filled(&directory, 1));
+        let options = RocksOptions { write_buffer_bytes: buffer_mib << 20, ..options() };
+        let engine = match is_fitted {
+            true => RocksEngine::open_within(directory.path(), &options, &|_| true).unwrap(),
+            false => RocksEngine::open(directory.path(), options).unwrap(),
+        };
+        write(&engine, |batch| batch.delete(Cf::Raw, key(1)));
+        engine.compact(Cf::Raw).unwrap();
+        drop(engine);
+        assert_eq!(sst_files(&directory).into_iter().map(|(_, bytes)| bytes >> 20).max(), Some(file_mib));
+    }
 }
