@@ -28,7 +28,6 @@ pub(crate) struct EarlyCompaction {
 
 impl EarlyCompaction {
     /// While the result exists, no early compaction discards an entry that is applied from now on.
-    #[cfg(not(core_only))]
     pub(super) fn hold(&self) -> impl Send + use<> {
         self.holds.clone()
     }
