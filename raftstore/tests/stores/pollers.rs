@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use proto::metapb::Region;
 use proto::raft_serverpb::{RaftMessage, StoreIdent};
 use raftstore::{
-    Config, Engines, RequestHeader, StoreParts, Transport, Write, WriteCommand,
+    Config, Engines, StoreParts, Transport, Write, WriteCommand,
     poller::Round,
     snapshot::{MemDir, SnapshotStore},
     store::{Layout, bootstrap},
@@ -14,6 +14,7 @@ use raftstore::{
 use storage::MemEngine;
 
 use crate::common::{Reports, logger, put};
+use crate::split::header_of;
 
 type Interruption = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
@@ -62,11 +63,6 @@ fn bootstrapped() -> (Engines<MemEngine>, Region) {
     (engines, region)
 }
 
-fn header(region: &Region) -> RequestHeader {
-    let (epoch, peer) = (region.region_epoch.unwrap(), region.peers[0]);
-    RequestHeader { region_id: region.id, epoch, peer, ..Default::default() }
-}
-
 #[test]
 fn a_round_for_several_clients_flushes_as_a_batch() {
     let ((engines, region), transport) = (bootstrapped(), BatchedFlush::default());
@@ -82,7 +78,7 @@ fn a_round_for_several_clients_flushes_as_a_batch() {
         for _ in 0..clients {
             let write = Write::Changes(vec![put("k", "v")]);
             let callback = Box::new(|result: raftstore::Result<_, raftstore::Refusal>| drop(result.unwrap()));
-            parts.router.write(WriteCommand { header: header(&region), write, callback });
+            parts.router.write(WriteCommand { header: header_of(&region, 1), write, callback });
         }
         parts.pollers[0].round(usize::MAX).unwrap();
         transport.0.load(Relaxed)
@@ -108,7 +104,7 @@ fn no_poller_answers_for_what_another_one_has_not_written() {
     let write = {
         let (router, answers) = (parts.router.clone(), answers.clone());
         move |key: &'static str| {
-            let (header, answers) = (header(&region), answers.clone());
+            let (header, answers) = (header_of(&region, 1), answers.clone());
             let callback = Box::new(move |result: raftstore::Result<_, raftstore::Refusal>| {
                 result.expect("accepted");
                 answers.lock().unwrap().push(key);
