@@ -155,6 +155,22 @@ mod tests {
         assert!(window.bytes >= 8 * window.min_bytes, "{window:?}");
     }
 
+    /// Writes keep the window above its smallest size, so only the expiry of the old round trips can open it.
+    #[test]
+    fn under_writes_the_window_opens_within_two_periods_of_a_link_that_has_become_slow() {
+        let (mut window, mut now, bytes_per_tick) = (Window::new(32 << 20), 0, 16 << 10);
+        let mut round_trip = 1;
+        while now <= 1 || window.bytes <= bytes_per_tick * round_trip {
+            assert!(now <= MIN_PERIOD + MAX_PATIENCE, "{window:?}");
+            round_trip = if now == 0 { 1 } else { 75 };
+            let batch = window.on_sent(window.bytes, now);
+            (0..round_trip).for_each(|_| window.tick());
+            now += round_trip;
+            window.appended += bytes_per_tick * round_trip;
+            window.on_acknowledged(batch, now, window.bytes);
+        }
+    }
+
     #[test]
     fn the_window_recovers_after_the_latency_rises() {
         let (used, _) = share_link(1, 12, |now| if now < 10_000 { 5 } else { 400 });
