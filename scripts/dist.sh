@@ -78,9 +78,10 @@ if [[ -n $(current_commit) ]]; then
 elif [[ -z ${SOURCE_DATE_EPOCH:-} || -z ${MAINTAINER:-} ]]; then
   die "this is not a git checkout, so set SOURCE_DATE_EPOCH=SECONDS and MAINTAINER='NAME <EMAIL>'"
 fi
-export SOURCE_DATE_EPOCH
 
 bash scripts/stage.sh
+# Not before the build: a change of it recompiles the crates with C code, and all that depends on them.
+export SOURCE_DATE_EPOCH
 version=$(package_version)
 target=$(target_folder)
 stage=$target/stage

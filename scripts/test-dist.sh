@@ -100,6 +100,13 @@ check_debian_package() {
   [[ ! -e $scratch/deb/etc/tinykv/backup.env ]] || die "the Debian package must not install a readable file for credentials"
 }
 
+check_shared_build() {
+  touch "$scratch/packaged"
+  make --silent release-programs
+  [[ $(target_folder)/release/tinykv-server -ot $scratch/packaged ]] ||
+    die "make dist and OPTIMIZE=1 build differently, so each recompiles the other's programs"
+}
+
 check_make_install() {
   local prefix="$scratch/a prefix" complaints
   export TINYKV_PROGRAMS=$scratch/tarball/bin
@@ -139,6 +146,10 @@ check_manual "$scratch/deb/usr"
 if [[ -z ${TINYKV_PROGRAMS:-} || -e $TINYKV_PROGRAMS/tinykv-tester ]]; then
   say "the lab's tester"
   check_tester
+fi
+if [[ -z ${TINYKV_PROGRAMS:-} ]]; then
+  say "the build that other targets share"
+  check_shared_build
 fi
 say "make install and make uninstall"
 check_make_install
