@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use proto::eraftpb::MessageType;
 use raftstore::{
     Clock, Config, RequestHeader,
     ext::{flashback, lease::View},
@@ -17,7 +18,9 @@ use storage::{Cf, MemEngine, Reader, engine::mem::MemFault};
 
 use crate::{
     common::{Cluster, put},
+    replica_read::{ask, lose},
     split::{header_of, on_disk},
+    transfer::transfer_to,
 };
 
 /// How long a lease is here.
@@ -176,7 +179,49 @@ fn a_restarted_store_votes_for_nobody_at_first() {
     cluster.elect(Some(leader));
 }
 
+#[test]
+fn a_leader_that_has_sent_timeout_now_takes_no_lease_in_that_term() {
+    let (mut cluster, leader, _clock) = cluster();
+    cluster.must_put("k", "old");
+    assert!(has_lease(&cluster, leader));
+    cluster.lost = lose(MessageType::MsgTimeoutNow);
+    let _transfer = cluster.admin(cluster.header(leader), transfer_to(cluster.header(leader % 3 + 1).peer));
+    cluster.tick(40);
+    cluster.must_put("k", "new");
+    assert_eq!((cluster.must_get("k"), cluster.leader()), (Some("new".into()), Some(leader)));
+    assert!(!has_lease(&cluster, leader), "the message may still arrive, and its election waits for no timeout");
+}
+
+#[test]
+fn a_read_that_the_previous_leader_confirmed_opens_no_lease() {
+    let (mut cluster, leader, _clock) = cluster();
+    let successor = leader % 3 + 1;
+    cluster.tick(3);
+    cluster.lazy.insert(successor);
+    cluster.must_put("k", "v");
+    let read = ask(&cluster, successor);
+    cluster.settle();
+    let _transfer = cluster.admin(cluster.header(leader), transfer_to(cluster.header(successor).peer));
+    cluster.settle();
+    assert_eq!(cluster.leader(), Some(successor));
+    cluster.lazy.clear();
+    cluster.settle();
+    read.given().expect("its read index is applied");
+    assert!(!has_lease(&cluster, successor), "no quorum has confirmed a request of the new leader");
+}
+
 const TICK: Duration = Duration::from_millis(50);
+
+#[test]
+fn a_lease_on_the_slowest_clock_ends_before_an_election_timeout_on_the_fastest() {
+    for (election_ticks, max_clock_drift) in [(6, 0), (6, 10), (12, 10), (12, 40), (120, 10)] {
+        let lease = Config { election_ticks, max_clock_drift, ..Config::default() }.lease(TICK);
+        // A follower's first tick may come at once, and a restarted follower waits only 450 ms.
+        let timeout = (TICK * (election_ticks as u32 - 1)).min(Duration::from_millis(450));
+        let is_safe = lease * (100 + max_clock_drift) <= timeout * (100 - max_clock_drift);
+        assert!(is_safe && !lease.is_zero(), "{lease:?} for {election_ticks} ticks and a drift of {max_clock_drift} %");
+    }
+}
 
 fn with_election_ticks(election_ticks: usize) -> Config {
     Config { election_ticks, seed: 7, ..Config::default() }

@@ -43,7 +43,7 @@ fn cluster() -> (Cluster, u64, u64, Arc<Counter>) {
     (cluster, leader, leader % 3 + 1, clock)
 }
 
-fn ask(cluster: &Cluster, store: u64) -> Answer<RegionSnapshot<Snapshot>> {
+pub(crate) fn ask(cluster: &Cluster, store: u64) -> Answer<RegionSnapshot<Snapshot>> {
     let answer = Answer::default();
     let callback = answer.callback(cluster.open.add(store));
     let router = &cluster.stores[store as usize - 1].parts.as_ref().unwrap().router;
@@ -53,6 +53,10 @@ fn ask(cluster: &Cluster, store: u64) -> Answer<RegionSnapshot<Snapshot>> {
 
 fn value(answer: &Answer<RegionSnapshot<Snapshot>>) -> Option<bytes::Bytes> {
     answer.given().expect("read").snapshot.get(Cf::Raw, b"k").unwrap()
+}
+
+pub(crate) fn lose(kind: MessageType) -> Box<dyn FnMut(&RaftMessage) -> bool> {
+    Box::new(move |message| message.message.as_ref().is_some_and(|inner| inner.msg_type() == kind))
 }
 
 fn is_answer(message: &RaftMessage) -> bool {
@@ -87,6 +91,20 @@ fn no_follower_is_ahead_of_its_leader() {
     cluster.lazy.clear();
     cluster.settle();
     assert_eq!(value(&answer), Some("new".into()));
+}
+
+#[test]
+fn a_leader_without_a_lease_needs_a_quorum_for_a_followers_read() {
+    let (mut cluster, _, follower, clock) = cluster();
+    cluster.must_put("k", "v");
+    clock.0.fetch_add(2_000_000_000, Ordering::Relaxed);
+    cluster.lost = lose(MessageType::MsgHeartbeatResponse);
+    let answer = ask(&cluster, follower);
+    cluster.settle();
+    assert!(answer.take().is_none(), "another leader may have been elected since the lease expired");
+    cluster.lost = Box::new(|_| false);
+    cluster.tick(5);
+    assert_eq!(value(&answer), Some("v".into()));
 }
 
 #[test]
