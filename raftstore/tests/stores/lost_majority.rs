@@ -20,7 +20,7 @@ use crate::{
     common::{Cluster, put},
     conf_change::{ADD, LEARN, REMOVE, change, must_change, region},
     damage::reported,
-    split::{parts, split_at},
+    split::{on_disk, parts, split_at},
 };
 
 /// After so many ticks without a leader a replica asks, and again and again.
@@ -374,8 +374,13 @@ fn a_replica_that_was_to_come_to_a_lost_store_is_lost() {
     cluster.isolated = [&lost[..], &[fourth]].concat().into_iter().collect();
     cluster.lost = Box::new(|_| false);
     tell(&cluster, known, &[&lost[..], &[fourth]].concat());
-    cluster.tick(2 * LONG);
-    assert_eq!(cluster.leader(), Some(left));
+    assert!(on_disk(&mut cluster, left)[0].peers.iter().all(|peer| peer.id != 700), "the change must not be applied");
+    cluster.elect(Some(lost[0]));
+    // A leader that waited for the new replica would step down, and recover only after further queries.
+    for _ in 0..LONG {
+        cluster.tick(1);
+        assert_eq!(cluster.leader(), Some(left));
+    }
     cluster.must_put("a", "2");
     assert!(region(&mut cluster).peers.iter().any(|peer| peer.id == 700));
 }
