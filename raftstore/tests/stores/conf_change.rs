@@ -97,6 +97,19 @@ fn every_member_and_the_scheduler_learn_of_a_removal_at_once_3b() {
 }
 
 #[test]
+fn the_scheduler_learns_of_a_conf_change_without_a_tick() {
+    let (mut cluster, leader) = cluster();
+    cluster.must_put("a", "1");
+    let peer = cluster.header(leader % 3 + 1).peer;
+    let answer = ask(&mut cluster, change(REMOVE, peer));
+    cluster.settle();
+    let after = answer.given().expect("the removal").change_peer.and_then(|response| response.region);
+    let reported = cluster.reports.regions.lock().unwrap().last().and_then(|heartbeat| heartbeat.region.clone());
+    assert!(after.is_some());
+    assert_eq!(reported, after);
+}
+
+#[test]
 fn a_leader_hands_over_before_it_goes_3b() {
     let (mut cluster, leader) = cluster();
     cluster.must_put("a", "1");
