@@ -30,7 +30,7 @@ fn a_slice_of_the_merge_campaigns_is_clean() {
 #[ignore = "slow: make test-all PARTS=simulation"]
 fn regions_merge_and_roll_back_under_faults() {
     for settings in [Settings::campaign(), Settings::transactions()] {
-        let (committed, failed) = run_merges(0..200, settings);
+        let (committed, failed) = run_merges(0..300, settings);
         assert!(committed > 100 && failed > 20, "{committed} merges were committed, and {failed} rolled back");
     }
 }
