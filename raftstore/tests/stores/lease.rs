@@ -18,7 +18,7 @@ use storage::{Cf, MemEngine, Reader, engine::mem::MemFault};
 
 use crate::{
     common::{Cluster, put},
-    replica_read::{ask, lose},
+    replica_read::ask,
     split::{header_of, on_disk},
     transfer::transfer_to,
 };
@@ -184,7 +184,7 @@ fn a_leader_that_has_sent_timeout_now_takes_no_lease_in_that_term() {
     let (mut cluster, leader, _clock) = cluster();
     cluster.must_put("k", "old");
     assert!(has_lease(&cluster, leader));
-    cluster.lost = lose(MessageType::MsgTimeoutNow);
+    cluster.lose(MessageType::MsgTimeoutNow);
     let _transfer = cluster.admin(cluster.header(leader), transfer_to(cluster.header(leader % 3 + 1).peer));
     cluster.tick(40);
     cluster.must_put("k", "new");

@@ -55,10 +55,6 @@ fn value(answer: &Answer<RegionSnapshot<Snapshot>>) -> Option<bytes::Bytes> {
     answer.given().expect("read").snapshot.get(Cf::Raw, b"k").unwrap()
 }
 
-pub(crate) fn lose(kind: MessageType) -> Box<dyn FnMut(&RaftMessage) -> bool> {
-    Box::new(move |message| message.message.as_ref().is_some_and(|inner| inner.msg_type() == kind))
-}
-
 fn is_answer(message: &RaftMessage) -> bool {
     message.message.as_ref().is_some_and(|inner| inner.msg_type() == MessageType::MsgReadIndexResp)
 }
@@ -98,7 +94,7 @@ fn a_leader_without_a_lease_needs_a_quorum_for_a_followers_read() {
     let (mut cluster, _, follower, clock) = cluster();
     cluster.must_put("k", "v");
     clock.0.fetch_add(2_000_000_000, Ordering::Relaxed);
-    cluster.lost = lose(MessageType::MsgHeartbeatResponse);
+    cluster.lose(MessageType::MsgHeartbeatResponse);
     let answer = ask(&cluster, follower);
     cluster.settle();
     assert!(answer.take().is_none(), "another leader may have been elected since the lease expired");

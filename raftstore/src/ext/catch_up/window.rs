@@ -159,16 +159,18 @@ mod tests {
     #[test]
     fn under_writes_the_window_opens_within_two_periods_of_a_link_that_has_become_slow() {
         let (mut window, mut now, bytes_per_tick) = (Window::new(32 << 20), 0, 16 << 10);
-        let mut round_trip = 1;
-        while now <= 1 || window.bytes <= bytes_per_tick * round_trip {
-            assert!(now <= MIN_PERIOD + MAX_PATIENCE, "{window:?}");
-            round_trip = if now == 0 { 1 } else { 75 };
+        let mut exchange = |round_trip| {
             let batch = window.on_sent(window.bytes, now);
             (0..round_trip).for_each(|_| window.tick());
             now += round_trip;
             window.appended += bytes_per_tick * round_trip;
             window.on_acknowledged(batch, now, window.bytes);
-        }
+            window.bytes
+        };
+        exchange(1);
+        let slow = 75;
+        let two_periods = (MIN_PERIOD + MAX_PATIENCE).div_ceil(slow);
+        assert!((0..two_periods).any(|_| exchange(slow) > bytes_per_tick * slow), "{window:?}");
     }
 
     #[test]

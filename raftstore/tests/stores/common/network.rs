@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use proto::raft_serverpb::RaftMessage;
+use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
 use raftstore::{
     Result, Transport,
     snapshot::{ReceivedSnapshot, SnapshotDir, SnapshotId},
@@ -28,6 +28,11 @@ impl Transport for Network {
 }
 
 impl Cluster {
+    /// From now on, drops every message of this type, and no other.
+    pub fn lose(&mut self, kind: MessageType) {
+        self.lost = Box::new(move |message| message.message.as_ref().is_some_and(|inner| inner.msg_type() == kind));
+    }
+
     /// Carries a snapshot to another store.
     pub fn carry(&self, message: &RaftMessage, from: u64, to: u64) -> Result<ReceivedSnapshot> {
         let snapshot = message.message.as_ref().unwrap().snapshot.as_ref().unwrap();
