@@ -5,7 +5,7 @@ use proto::pdpb::OperatorStatus;
 use scheduler::ext::split_at::SplitProgress;
 use scheduler::state::{Author, OperatorKind};
 
-use crate::obedient::Park;
+use crate::obedient::{Park, store};
 
 /// Thirty regions on three of six stores, which are as full as the others by regions of their own.
 fn park() -> Park {
@@ -39,6 +39,22 @@ fn regions_of_a_group_are_spread_one_after_the_other() {
     assert!(replicas[1..].iter().all(|count| (13..=17).contains(count)), "{replicas:?}");
     assert!(leaders[1..].iter().all(|count| (3..=7).contains(count)), "{leaders:?}");
     assert!(park.decisions.iter().any(|decision| decision.author == Author::Scatter));
+}
+
+#[test]
+fn balancing_leaves_a_scatter_group_alone_until_it_expires() {
+    let mut park = Park::new(3, 3, &vec![vec![1, 2, 3]; 30]).on();
+    park.settle();
+    park.cluster.scatter("table", &Vec::from_iter(1..=30), park.now_ms).unwrap();
+    park.wait(60);
+    assert!((1..=30).all(|region| !park.cluster.is_scattering(region)));
+
+    park.cluster.put_store(&store(4)).unwrap();
+    park.alive.insert(4);
+    park.wait(200);
+    assert_eq!(park.loads()[&4], (0, 0));
+    park.wait(200);
+    assert_ne!(park.loads()[&4], (0, 0));
 }
 
 #[test]

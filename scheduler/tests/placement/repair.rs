@@ -297,7 +297,9 @@ fn stores_that_all_report_together_were_not_silent() {
         park.now_ms += 10_000;
         // Whoever comes first now comes last the next time.
         for store in 1..=4 {
-            park.store_reports(if round % 2 == 0 { store } else { 5 - store });
+            let store = if round % 2 == 0 { store } else { 5 - store };
+            park.store_reports(store);
+            assert_eq!(park.cluster.stores().get(store).unwrap().silent_ms(), 0);
             park.look();
         }
     }

@@ -78,6 +78,19 @@ fn another_member_leads_if_the_named_one_dies_during_the_transfer() {
     }
 }
 
+/// The successor needs no vote of the old leader, and its voters wait for no lease.
+#[test]
+fn the_leader_takes_no_new_lease_while_its_successor_is_late() {
+    let (mut world, leader) = settled(1, 3);
+    let to = leader % 3 + 1;
+    world.stall(to, 200);
+    assert_eq!(transfer(&mut world, leader, to), Ok(()));
+    world.run_for(150);
+    assert_eq!(world.answering(), None);
+    world.cut_off.insert(leader);
+    assert_eq!(next_leader(&mut world), to);
+}
+
 #[test]
 fn a_member_can_stop_only_if_a_quorum_of_the_others_responds() {
     let (mut world, leader) = settled(1, 3);

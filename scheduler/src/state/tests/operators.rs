@@ -99,6 +99,20 @@ fn a_new_peer_learns_before_it_votes() {
 }
 
 #[test]
+fn a_learner_gets_no_vote_while_it_lags() {
+    for kind in [OperatorKind::AddPeer { store_id: 4, learner: false }, OperatorKind::MovePeer { from: 2, to: 4 }] {
+        let (mut cluster, mut info) = cluster();
+        cluster.add_operator(1, kind, 0).unwrap();
+        for expected in [&["AddLearnerNode 4"][..], &[], &[]] {
+            let answer = report(&mut cluster, &info, 1);
+            assert_eq!(carry_out(&mut info, &answer), expected, "{kind}");
+        }
+        info.pending_peers = Box::default();
+        assert_eq!(run(&mut cluster, &mut info)[0][0], "AddNode 4", "{kind}");
+    }
+}
+
+#[test]
 fn a_leader_hands_over_before_it_is_removed() {
     let (orders, info) = order(OperatorKind::RemovePeer { store_id: 2 });
     assert_eq!(orders, [["RemoveNode 2"]]);
