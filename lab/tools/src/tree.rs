@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     env,
     ffi::OsStr,
-    fs,
+    fs, io,
     ops::Deref,
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
@@ -30,6 +30,13 @@ pub fn root() -> &'static Path {
         directories.find(|it| it.join("labs.toml").is_file()).map_or(here, Path::to_owned)
     });
     &ROOT
+}
+
+/// A path that runs this program, even after another command in the tree has made cargo replace its file.
+pub(crate) fn running_program() -> io::Result<PathBuf> {
+    let file = env::current_exe()?;
+    // Linux appends " (deleted)" to a replaced file's path. Other processes open the result too, so `self` is resolved.
+    if file.exists() { Ok(file) } else { Ok(fs::canonicalize("/proc/self")?.join("exe")) }
 }
 
 /// Where cargo puts what it builds.
@@ -235,5 +242,23 @@ mod tests {
         assert!(other.try_lock().is_err());
         drop(scratch);
         other.lock().unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_program_whose_file_is_gone_still_starts_itself() {
+        const NAME: &str = "tree::tests::a_program_whose_file_is_gone_still_starts_itself";
+        let file = running_program().unwrap();
+        if file.ends_with("doomed") {
+            fs::remove_file(file).unwrap();
+            let mut shell = Command::new("sh");
+            let listed = shell.args(["-c", "exec \"$0\" --list"]).arg(running_program().unwrap()).output().unwrap();
+            return assert!(String::from_utf8_lossy(&listed.stdout).contains(NAME), "{listed:?}");
+        }
+        let directory = tempfile::tempdir_in(file.parent().unwrap()).unwrap();
+        let link = directory.path().join("doomed");
+        fs::hard_link(file, &link).unwrap();
+        let output = Command::new(&link).args(["--exact", NAME]).output().unwrap();
+        assert!(output.status.success() && !link.exists(), "{output:?}");
     }
 }

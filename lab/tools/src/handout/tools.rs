@@ -37,7 +37,7 @@ pub fn share() -> Result<()> {
         return Ok(());
     };
     let (directory, version) = (cache.join("tinykv/tools"), version()?);
-    if let Err(error) = env::current_exe().and_then(|program| install(&program, &directory, &version)) {
+    if let Err(error) = tree::running_program().and_then(|program| install(&program, &directory, &version)) {
         eprintln!("warning: the handout will compile its own tools: {}: {error}", directory.display());
     }
     Ok(())

@@ -6,7 +6,6 @@ use std::{
     io::pipe,
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Stdio},
-    sync::LazyLock,
     time::Duration,
 };
 
@@ -20,9 +19,10 @@ use crate::{
     tree,
 };
 
-/// This program. It is read once, because the kernel reports another path after cargo has replaced the file.
-static LAUNCHER: LazyLock<PathBuf> =
-    LazyLock::new(|| env::current_exe().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into()));
+/// The program that launches jobs, which is this one.
+fn launcher() -> PathBuf {
+    tree::running_program().unwrap_or_else(|_| env::args_os().next().unwrap_or_default().into())
+}
 
 /// What a job does, which determines what it is allowed.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq, Serialize)]
@@ -157,7 +157,7 @@ impl Job {
 
     /// The launcher's command. Further arguments go to the job.
     pub fn command(&self) -> Command {
-        let mut command = tree::command(&*LAUNCHER);
+        let mut command = tree::command(launcher());
         let job = serde_json::to_string(self).expect("invariant: the grader's paths are UTF-8");
         command.args(["launch", "--job", &job, "--"]);
         command
@@ -178,7 +178,7 @@ impl Job {
             let mut child = self.command().stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
             Ok((single::read(reader, || ()), child.wait()?))
         };
-        let (output, status) = run().map_err(at(&*LAUNCHER))?;
+        let (output, status) = run().map_err(at(launcher()))?;
         if status.success() {
             return Ok(Ok(()));
         }

@@ -1,6 +1,6 @@
 //! The grader's view of a solution in another language: the given files, and the project's own directory.
 
-use std::{env, fs};
+use std::fs;
 
 use super::{Lab, build, make};
 use crate::{
@@ -44,7 +44,7 @@ pub fn run(lab: &Lab, project: &Project, arguments: &[&str]) -> Result<Verdict<R
     let copy = build::write(lab, &[lab.solution(project)], &scratch)?.folder().to_owned();
     // The pack has no programs.
     tree::write(&copy.join("bin/tester.sh"), "exec \"$TINYKV_TESTER\" \"$@\"\n")?;
-    let (outcomes, tester) = (scratch.join("outcomes"), env::current_exe().map_err(at("the tester"))?);
+    let (outcomes, tester) = (scratch.join("outcomes"), tree::running_program().map_err(at("the tester"))?);
     tree::write(&outcomes, "")?;
     let mut make = make(&copy);
     make.arg(project.make_target()).args(arguments).env_remove("PROGRAM");

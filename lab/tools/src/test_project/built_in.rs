@@ -16,6 +16,7 @@ use crate::{
     grade::given,
     labs::{Labs, Project},
     student::{self, Lab},
+    tree,
 };
 
 /// The design projects whose `project.toml` files have these texts. The tree in the working directory selects their
@@ -71,7 +72,7 @@ pub fn shrink(name: &str) -> Result<()> {
 
 fn this_program() -> Result<Program> {
     settings::check()?;
-    let (file, package) = (env::current_exe().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
+    let (file, package) = (tree::running_program().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
     // Each call of the student's program has its own timeout.
     let guard = guard::Guard { stall: None, memory: Some(guard::MEMORY) };
     Ok(Program {
