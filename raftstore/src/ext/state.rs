@@ -112,6 +112,7 @@ pub(crate) struct MetaExtensions {
     /// The frozen regions that a snapshot absorbs, with the id of its region. They are no longer in the map.
     pub(super) absorbed: BTreeMap<u64, (Arc<Region>, u64)>,
     pub(super) salvage: super::recovery::salvage::Salvage,
+    pub(super) held_ranges: super::recovery::held_ranges::HeldRanges,
 }
 
 impl MetaExtensions {
@@ -119,6 +120,7 @@ impl MetaExtensions {
         self.corrupted.remove(&region_id);
         self.merge_targets.remove(&region_id);
         self.absorbed.remove(&region_id);
+        self.held_ranges.remove(&region_id);
     }
 
     pub(crate) fn on_restored(&mut self, region_id: u64) {

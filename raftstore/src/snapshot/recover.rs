@@ -66,8 +66,8 @@ pub(crate) fn recover<E: Engine>(
     }
 }
 
-/// Whether restoring `region` would overwrite the replica in `record`. An unavailable replica does not reserve its
-/// range, so the store may have received the result of a split or merge meanwhile.
+/// Whether restoring `region` would overwrite the replica in `record`. The store may have received the result of a
+/// split or merge meanwhile: an unavailable replica gives up its range when an operator accepts the loss.
 fn has_taken_keys(record: &RegionLocalState, region: &Region) -> bool {
     record.region.as_ref().filter(|other| overlap(other, region)).is_some_and(|other| match record.state() {
         PeerState::Normal | PeerState::Merging => true,

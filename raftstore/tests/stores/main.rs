@@ -19,6 +19,8 @@ mod expiry;
 mod flashback;
 mod full_disks;
 mod health;
+#[cfg(not(core_only))]
+mod held_ranges;
 mod interleavings;
 mod lease;
 mod locks;

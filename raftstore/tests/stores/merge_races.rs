@@ -330,29 +330,36 @@ fn late_messages_do_not_revive_an_absorbed_source() {
 
 #[test]
 fn an_unavailable_source_ends_after_the_merge_and_takes_no_data_with_it() {
-    let mut pair = Pair::new(Config { store_heartbeat_ticks: 10, ..Config::default() });
-    let (follower, source_id) = (pair.follower(), pair.source.id);
-    pair.cut_off(pair.target.id);
-    pair.prepare().unwrap();
-    pair.cluster.tick(2);
-    pair.must_write(pair.target.id, "b");
-    pair.compact(pair.target.id);
-    pair.cluster.crash(follower, 0);
-    let record = pair.record(follower, source_id);
-    mark_unavailable(&pair.cluster.store(follower).engines.kv, [record].into_iter()).unwrap();
-    pair.cluster.start(follower);
-    pair.heal();
-    pair.cluster.crash(follower, 0);
-    pair.cluster.start(follower);
+    for is_loss_accepted in [true, false] {
+        let mut pair = Pair::new(Config { store_heartbeat_ticks: 10, ..Config::default() });
+        let (follower, source_id) = (pair.follower(), pair.source.id);
+        pair.cut_off(pair.target.id);
+        pair.prepare().unwrap();
+        pair.cluster.tick(2);
+        pair.must_write(pair.target.id, "b");
+        pair.compact(pair.target.id);
+        pair.cluster.crash(follower, 0);
+        let record = pair.record(follower, source_id);
+        mark_unavailable(&pair.cluster.store(follower).engines.kv, [record].into_iter()).unwrap();
+        pair.cluster.start(follower);
+        if is_loss_accepted {
+            router(&pair.cluster, follower).accept_loss();
+        }
+        pair.heal();
+        pair.cluster.crash(follower, 0);
+        pair.cluster.start(follower);
 
-    let forgotten = Region { id: source_id, ..Default::default() };
-    for (known, damaged) in [(forgotten, vec![source_id]), (pair.current(pair.target.id), Vec::new())] {
-        pair.cluster.reports.known.lock().unwrap().insert(known.id, known);
-        pair.cluster.tick(21);
-        assert_eq!(reported(&pair.cluster, follower), damaged);
-        assert!(same_data(&mut pair.cluster, pair.leader, follower));
+        let forgotten = Region { id: source_id, ..Default::default() };
+        for (known, damaged) in [(forgotten, vec![source_id]), (pair.current(pair.target.id), Vec::new())] {
+            pair.cluster.reports.known.lock().unwrap().insert(known.id, known);
+            pair.cluster.tick(60);
+            assert_eq!(reported(&pair.cluster, follower), damaged);
+            // Otherwise the source holds its range, and the target's snapshot waits for its end.
+            let has_snapshot = is_loss_accepted || damaged.is_empty();
+            assert_eq!(same_data(&mut pair.cluster, pair.leader, follower), has_snapshot, "{is_loss_accepted}");
+        }
+        pair.assert_merged();
     }
-    pair.assert_merged();
 }
 
 #[test]

@@ -225,6 +225,9 @@ fn a_restore_that_was_given_up_wipes_out_no_neighbour() {
     let child = parts(&answer).iter().find(|part| part.id != parent.id).unwrap().clone();
     cluster.tick(300);
     let has_child = |cluster: &mut Cluster| on_disk(cluster, away).iter().any(|region| region.id == child.id);
+    assert!(!has_child(&mut cluster), "the parent's files may yet be restored");
+    cluster.store(away).parts.as_ref().unwrap().router.accept_loss();
+    cluster.tick(300);
     assert!(has_child(&mut cluster));
     let key = if child.start_key.is_empty() { "k1" } else { "k59" };
     let value = |cluster: &mut Cluster, store| cluster.store(store).engines.kv.get(Cf::Raw, key.as_bytes()).unwrap();

@@ -40,7 +40,8 @@ pub(crate) fn before_snapshot<E: Engine>(peer: &mut Peer<E>, snapshot: &Snapshot
 
 /// Whether a snapshot whose range is reserved may go to raft-core.
 pub(crate) fn may_restore<E: Engine>(peer: &Peer<E>) -> bool {
-    !peer.context.meta.lock().has_reserved_absorbed_keys(peer.region.id)
+    let meta = peer.context.meta.lock();
+    !meta.has_reserved_absorbed_keys(peer.region.id) && !peer.has_reserved_held_keys(&meta)
 }
 
 /// Undoes [`before_snapshot`], under the lock that has released the snapshot's range.

@@ -53,6 +53,7 @@ pub(crate) fn on_tombstone_loaded<E: Engine>(
 /// All `regions` are loaded, and the store does not serve yet.
 pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<Region>>) -> Result<()> {
     crate::ext::recovery::salvage::load(context, &regions)?;
+    context.meta.lock().hold_ranges(&regions);
     context.metrics.sets_aside.add(quarantine::names(&context.engines.kv)?.len() as u64);
     quarantine::move_ranges(&context.engines.kv, &gaps(regions), &context.metrics, &context.logger)
 }

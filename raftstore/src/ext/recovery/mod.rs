@@ -4,7 +4,7 @@
 //! |---|---|
 //! | A replica's data is corrupted | `corruption`, `unavailable`, [`repair`] |
 //! | A store has lost its Raft log | `new_log` |
-//! | Other stores may have the same damage | [`clearance`], [`reinstate`] |
+//! | Other stores may have the same damage | [`clearance`], [`reinstate`], `held_ranges` |
 //! | Most replicas have lost their logs | `salvage` |
 //! | A region has lost its majority | `lost_majority`, `pending_removal`, `replica_query`, `split` |
 //! | Data that is about to be deleted may have no other copy | `last_copies`, [`quarantine`] |
@@ -13,6 +13,7 @@
 
 pub mod clearance;
 pub(super) mod corruption;
+pub(super) mod held_ranges;
 mod last_copies;
 pub(crate) mod lookup;
 pub(super) mod lost_majority;

@@ -140,6 +140,10 @@ impl<E: Engine> Router<E> {
 }
 
 impl Salvage {
+    pub(super) fn is_loss_accepted(&self) -> bool {
+        self.is_loss_accepted
+    }
+
     pub(crate) fn is_candidate(&self, region_id: u64) -> bool {
         self.candidates.contains_key(&region_id)
     }
