@@ -1,7 +1,12 @@
-//! Replicas lose their data before they have applied a split. Restoring their files must still bring them back.
+//! Replicas lose their data before they have applied a split or a merge. Their regions must serve again.
 
-use proto::{metapb::Region, raft_serverpb::PeerState};
+use proto::{
+    eraftpb::{Message, MessageType},
+    metapb::{Peer, Region, RegionEpoch},
+    raft_serverpb::{PeerState, RaftMessage},
+};
 use raftstore::{
+    Config,
     ext::recovery::{mark_unavailable, reinstate::reinstate},
     store::region_states,
 };
@@ -10,6 +15,8 @@ use storage::{Cf, MemEngine, Reader};
 use crate::{
     common::Cluster,
     conf_change::{REMOVE, change, must_change},
+    exact_splits::router,
+    merge::Pair,
     split::{cluster, parts, split_at, write},
 };
 
@@ -30,9 +37,9 @@ fn split_unapplied_by(cluster: &mut Cluster, lagging: &[u64]) -> [Region; 2] {
     [child, parent]
 }
 
-/// Starts a store without the data of its first region. Returns the KV engine from before.
-fn start_without_data(cluster: &mut Cluster, store: u64) -> MemEngine {
-    let (id, kv) = (cluster.regions[0].id, cluster.store(store).engines.kv.clone());
+/// Starts a store without the data of the region `id`. Returns the KV engine from before.
+fn start_without_data(cluster: &mut Cluster, store: u64, id: u64) -> MemEngine {
+    let kv = cluster.store(store).engines.kv.clone();
     let intact = kv.copied();
     let records = region_states(&kv).unwrap().into_iter();
     mark_unavailable(&kv, records.filter(|record| record.region.as_ref().unwrap().id == id)).unwrap();
@@ -50,7 +57,7 @@ fn a_majority_that_had_not_applied_a_split_is_reinstated() {
     let (mut cluster, leader) = cluster();
     let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
     let [child, parent] = split_unapplied_by(&mut cluster, &followers);
-    let intact = followers.map(|store| start_without_data(&mut cluster, store));
+    let intact = followers.map(|store| start_without_data(&mut cluster, store, parent.id));
     cluster.tick(LONG);
     cluster.crash(leader, 0);
     for (store, old) in followers.into_iter().zip(intact) {
@@ -71,18 +78,74 @@ fn a_range_is_held_until_its_replica_is_removed_or_the_loss_is_accepted() {
     for is_removed in [true, false] {
         let (mut cluster, leader) = cluster();
         let store = leader % 3 + 1;
-        let [child, _] = split_unapplied_by(&mut cluster, &[store]);
-        start_without_data(&mut cluster, store);
+        let [child, parent] = split_unapplied_by(&mut cluster, &[store]);
+        start_without_data(&mut cluster, store, parent.id);
         cluster.tick(LONG);
-        assert!(!has_replica(&mut cluster, store, &child));
+        assert!(!router(&cluster, store).region_ids().contains(&child.id), "a peer would get snapshots in vain");
         if is_removed {
             let peer = cluster.header(store).peer;
             let shrunk = must_change(&mut cluster, change(REMOVE, peer));
             cluster.reports.known.lock().unwrap().insert(shrunk.id, shrunk);
         } else {
-            cluster.store(store).parts.as_ref().unwrap().router.accept_loss();
+            router(&cluster, store).accept_loss();
         }
         cluster.tick(LONG + cluster.config.store_heartbeat_ticks as usize);
         assert!(has_replica(&mut cluster, store, &child), "removed: {is_removed}");
+    }
+}
+
+#[test]
+fn a_range_is_not_held_against_an_older_region() {
+    let Pair { mut cluster, leader, source, .. } = Pair::new(Config::default());
+    let store = leader % 3 + 1;
+    cluster.crash(store, usize::MAX);
+    start_without_data(&mut cluster, store, source.id);
+    let version = source.region_epoch.unwrap().version;
+    for (region_id, version, is_created) in [(100, version + 1, false), (200, version - 1, true)] {
+        router(&cluster, store).raft_message(RaftMessage {
+            region_id,
+            from_peer: Some(Peer { id: region_id + 1, store_id: leader, ..Default::default() }),
+            to_peer: Some(Peer { id: region_id + 2, store_id: store, ..Default::default() }),
+            region_epoch: Some(RegionEpoch { conf_ver: 1, version }),
+            end_key: source.end_key.clone(),
+            message: Some(Message { msg_type: MessageType::MsgHeartbeat as i32, term: 6, ..Default::default() }),
+            ..Default::default()
+        });
+        cluster.settle();
+        assert_eq!(router(&cluster, store).region_ids().contains(&region_id), is_created, "version {version}");
+    }
+}
+
+/// Without the source, the two replicas cannot apply the merge, but their votes and logs keep the region available.
+#[test]
+fn a_merged_region_serves_although_a_majority_lost_either_part_before_it_applied_the_merge() {
+    for is_source_lost in [true, false] {
+        let mut pair = Pair::new(Config { store_heartbeat_ticks: 10, ..Config::default() });
+        let followers = [pair.follower(), (pair.leader + 1) % 3 + 1];
+        let (source, target) = (pair.source.id, pair.target.id);
+        pair.freeze();
+        pair.cluster.lazy.extend(followers);
+        pair.heal();
+        assert_eq!(pair.record(pair.leader, source).state(), PeerState::Tombstone);
+        let lost = if is_source_lost { source } else { target };
+        followers.iter().for_each(|store| pair.cluster.crash(*store, usize::MAX));
+        pair.cluster.lazy.clear();
+        let intact = followers.map(|store| {
+            assert_eq!(pair.record(store, source).state(), PeerState::Merging);
+            start_without_data(&mut pair.cluster, store, lost)
+        });
+        pair.tell_scheduler();
+        pair.cluster.tick(LONG);
+        for (store, old) in followers.into_iter().zip(intact) {
+            pair.cluster.crash(store, usize::MAX);
+            assert_eq!(reinstate(&pair.cluster.store(store).engines.kv, &old, lost).unwrap(), !is_source_lost);
+            pair.cluster.start(store);
+        }
+        pair.cluster.tick(LONG);
+        pair.must_write(target, "b");
+        let leader = pair.cluster.leader_of(target).unwrap();
+        for key in [b"a", b"b", b"x"] {
+            assert!(pair.cluster.store(leader).engines.kv.get(Cf::Raw, key).unwrap().is_some());
+        }
     }
 }

@@ -173,6 +173,11 @@ pub(crate) fn before_create_peer<E: Engine>(
         }
         *record = unavailable::destroy(old, context, meta)?;
     }
-    let response = record.as_ref().and_then(Tombstone::of_state).and_then(|it| it.answer_stale_check(message));
+    let tombstone = record.as_ref().and_then(Tombstone::of_state);
+    if meta.is_for_held_range(message) {
+        context.metrics.messages_dropped.inc();
+        return Ok(ControlFlow::Break(tombstone.and_then(|it| it.answer(message))));
+    }
+    let response = tombstone.and_then(|it| it.answer_stale_check(message));
     Ok(if response.is_some() { ControlFlow::Break(response) } else { ControlFlow::Continue(()) })
 }

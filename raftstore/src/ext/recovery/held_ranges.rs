@@ -1,20 +1,23 @@
 //! Keeps the key range of a replica that has lost its data, so that restoring its files can still bring it back.
 //!
 //! Such a replica may not have applied a split. A snapshot of the new region would take some of its keys, and so end it
-//! for good, although its own region may need its vote and its log. The snapshot is therefore rejected, as it would be
-//! beside the working replica.
+//! for good, although its own region may need its vote and its log. As beside a working replica, the store therefore
+//! creates no peer of a newer region in that range, and rejects the snapshots of existing peers. An older region is not
+//! held back: a disaster recovery may have continued from it, and then nothing would remove this replica.
 //!
-//! Owner: the region map. Invariant: a range is held until its replica is destroyed, or an operator accepts the loss.
+//! Owner: the region map. Invariant: a range is held until its replica is destroyed, except while the store runs with
+//! an operator's consent to the loss.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use proto::metapb::Region;
+use proto::{metapb::Region, raft_serverpb::RaftMessage};
 use slog::info;
 use storage::Engine;
 
+use super::salvage::supersedes;
 use crate::{
-    meta::{StoreMeta, overlap},
-    peer::Peer,
+    meta::StoreMeta,
+    peer::{Peer, is_initial},
 };
 
 /// The regions of the replicas that hold their range, by id.
@@ -30,15 +33,32 @@ impl StoreMeta {
             }
         }
     }
+
+    /// Whether `message` could create a peer whose snapshots would all be rejected.
+    pub(in crate::ext) fn is_for_held_range(&self, message: &RaftMessage) -> bool {
+        let region = Region {
+            id: message.region_id,
+            start_key: message.start_key.clone(),
+            end_key: message.end_key.clone(),
+            region_epoch: message.region_epoch,
+            ..Default::default()
+        };
+        message.message.as_ref().is_some_and(is_initial) && self.holder(&region).is_some()
+    }
+
+    /// The id of a region whose replica holds keys of `region`.
+    fn holder(&self, region: &Region) -> Option<u64> {
+        let holder = self.ext.held_ranges.values().find(|held| supersedes(region, held));
+        holder.filter(|_| !self.ext.salvage.is_loss_accepted()).map(|held| held.id)
+    }
 }
 
 impl<E: Engine> Peer<E> {
     /// Whether the snapshot for which this peer has reserved a range would take keys of a held range.
     pub(in crate::ext) fn has_reserved_held_keys(&self, meta: &StoreMeta) -> bool {
-        let reserved = meta.reserved.get(&self.region.id).filter(|_| !meta.ext.salvage.is_loss_accepted());
-        let holder = reserved.and_then(|region| meta.ext.held_ranges.values().find(|held| overlap(held, region)));
+        let holder = meta.reserved.get(&self.region.id).and_then(|region| meta.holder(region));
         if let Some(holder) = holder {
-            let reason = format!("its range overlaps the corrupted replica of region {}", holder.id);
+            let reason = format!("its range overlaps the corrupted replica of region {holder}");
             info!(self.logger, "rejected a snapshot"; "reason" => reason);
         }
         holder.is_some()

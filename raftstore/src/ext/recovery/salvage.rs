@@ -98,7 +98,7 @@ fn epoch(region: &Region) -> RegionEpoch {
     region.region_epoch.unwrap_or_default()
 }
 
-fn supersedes(newer: &Region, older: &Region) -> bool {
+pub(super) fn supersedes(newer: &Region, older: &Region) -> bool {
     newer.id != older.id && epoch(newer).version > epoch(older).version && overlap(newer, older)
 }
 
