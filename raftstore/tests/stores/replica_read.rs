@@ -8,13 +8,21 @@ use std::{
     time::Duration,
 };
 
-use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
+use proto::{
+    eraftpb::MessageType,
+    kvrpcpb::{Mutation, Op, PrewriteRequest},
+    raft_serverpb::RaftMessage,
+};
 use raftstore::{Clock, Config, ReadCommand, Refusal, RegionSnapshot, store::Layout};
-use storage::{Cf, Reader};
+use storage::{Cf, Reader, raw::Unlimited};
 
 use crate::{
     answer::Answer,
     common::{Cluster, Snapshot, put},
+    exact_splits::router,
+    merge::Pair,
+    restore::about_to_restore,
+    split::header_of,
 };
 
 /// Another time at every look.
@@ -157,4 +165,40 @@ fn a_timestamp_from_another_keyspace_does_not_reach_the_leader() {
     cluster.settle();
     // After a read round, the error would be `EpochNotMatch`.
     assert!(matches!(answer.take(), Some(Err(Refusal::NotLeader { .. }))));
+}
+
+#[test]
+fn an_async_commit_is_later_than_a_read_on_a_follower() {
+    const READ_TS: u64 = 500;
+    let mut pair = Pair::new(Config::default());
+    start_clock(&pair.cluster, &Arc::default());
+    let transactions = pair.transactions().with_timestamps(Arc::new(|| 100));
+    let min_commit_ts = |pair: &mut Pair, key: &'static str| {
+        let request = PrewriteRequest {
+            mutations: vec![Mutation { op: Op::Put as i32, key: key.into(), value: "v".into(), ..Default::default() }],
+            primary_lock: key.into(),
+            start_version: 50,
+            use_async_commit: true,
+            ..Default::default()
+        };
+        let context = pair.context(&pair.target);
+        pair.run(transactions.run(&context, request, &Unlimited)).min_commit_ts
+    };
+    assert!((100..READ_TS).contains(&min_commit_ts(&mut pair, "x")));
+
+    let (answer, follower) = (Answer::<RegionSnapshot<Snapshot>>::default(), pair.follower());
+    let (header, callback) = (header_of(&pair.target, follower), answer.callback(pair.cluster.open.add(follower)));
+    router(&pair.cluster, follower).read_replica(ReadCommand { header, callback }, READ_TS);
+    pair.cluster.tick(2);
+    answer.given().unwrap();
+    assert!(min_commit_ts(&mut pair, "y") > READ_TS);
+}
+
+#[test]
+fn a_replica_is_not_read_while_a_snapshot_replaces_its_data() {
+    let (mut cluster, away, ..) = about_to_restore();
+    let read = |cluster: &Cluster| router(cluster, away).leases().read_own(&cluster.header(away)).unwrap().map(drop);
+    assert!(matches!(read(&cluster), Err(Refusal::RegionNotFound { .. })));
+    cluster.tick(10);
+    read(&cluster).unwrap();
 }

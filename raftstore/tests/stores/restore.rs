@@ -17,7 +17,7 @@ use crate::{
 
 /// A store is about to restore a snapshot: the kv engine says Applying, and the tables are with a background worker. Returns it, the leader, and the
 /// message with the snapshot.
-fn about_to_restore() -> (Cluster, u64, u64, RaftMessage) {
+pub(crate) fn about_to_restore() -> (Cluster, u64, u64, RaftMessage) {
     let (mut cluster, away, leader) = one_falls_behind(Layout::default());
     cluster.isolated.clear();
     let sent: Arc<Mutex<Option<RaftMessage>>> = Arc::default();

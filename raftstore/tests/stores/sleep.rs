@@ -148,6 +148,9 @@ fn the_death_of_the_leader_is_noticed() {
     let (mut cluster, leader) = cluster();
     fall_asleep(&mut cluster);
     cluster.crash(leader, usize::MAX);
+    // Their periodic check of the leader would wake them too, but much later.
+    cluster.tick(2 * cluster.config.election_ticks + 3);
+    assert_eq!(sleepers(&cluster), [0; 0], "the silence of the leader's store must wake the followers");
     let next = cluster.elect(Some(leader));
     cluster.must_put("k", "v");
     // The two that are left sleep without it, and wake when it is back.
@@ -169,6 +172,8 @@ fn a_leader_that_was_started_again_is_missed() {
     cluster.lost = Box::new(move |message| {
         message.region_id == region && message.from_peer.is_some_and(|from| from.store_id == leader)
     });
+    cluster.tick(cluster.config.heartbeat_ticks + 3);
+    assert_eq!(sleepers(&cluster), [0; 0], "the first ping of the restarted store must wake the followers");
     cluster.elect(Some(leader));
 }
 

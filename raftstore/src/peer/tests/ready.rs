@@ -3,7 +3,8 @@
 use proto::eraftpb::{Message, MessageType};
 use raft_core::Storage;
 
-use super::{Effects, follower, leader, report_persisted, round, settle};
+use super::{Effects, follower, leader, report_applied, report_persisted, round, settle};
+use crate::event::{EventKind, RegionEvent};
 use crate::fixture::{Fixture, REGION, Responses, message, no_op, raw_put};
 use crate::message::ApplyWork;
 use crate::peer::raft::backlog::MAX_READIES;
@@ -92,6 +93,16 @@ fn append_replaces_a_suffix_and_returns_the_indexes_beyond_the_new_end_2b() {
     }
     storage.append(&[no_op(7, 6), no_op(8, 7)]);
     assert_eq!(storage.term(8).unwrap(), 7, "wrong last term after 7@6 and 8@7 have replaced entries of term 8");
+}
+
+#[test]
+fn a_stopped_peer_writes_nothing_after_the_deletion_of_its_log() {
+    let mut peer = follower(&Fixture::new());
+    peer.step(append(6, 6));
+    let removed = RegionEvent { region_id: REGION, index: 0, term: 0, kind: EventKind::Removed };
+    assert!(report_applied(&mut peer, 0, vec![removed]).persist.iter().any(|task| task.clear));
+    let effects = round(&mut peer);
+    assert!(effects.persist.is_empty() && effects.messages.is_empty(), "it handled the entry of its last round");
 }
 
 #[test]
