@@ -11,7 +11,7 @@ use storage::{Cf, Engine, Reader, engine::mem::MemFault};
 use crate::{
     common::Cluster,
     conf_change::region,
-    snapshots::{caught_up, one_falls_behind, region_state},
+    snapshots::{caught_up, one_falls_behind, region_state, truncated},
     split::{header_of, on_disk, parts, split_at},
 };
 
@@ -64,6 +64,15 @@ fn a_snapshot_that_is_lost_while_it_is_restored_costs_the_replica_and_nothing_el
     cluster.tick(30);
     assert_eq!(cluster.leader(), Some(leader));
     cluster.must_put("k", "v");
+}
+
+#[test]
+fn the_log_begins_after_a_restored_snapshot() {
+    let (mut cluster, away, _, message) = about_to_restore();
+    cluster.settle();
+    cluster.tick(1); // refreshes the statuses
+    let snapshot = message.message.unwrap().snapshot.unwrap();
+    assert_eq!(truncated(&mut cluster, away), snapshot.metadata.unwrap().index);
 }
 
 /// A sender that did not hear of the end of its stream sends the same snapshot again, and gives up in the middle.

@@ -243,10 +243,10 @@ fn index_of_arrived(cluster: &mut Cluster, away: u64, leader: u64) -> u64 {
     index.expect("a snapshot arrives")
 }
 
-/// Up to where the leader's log is gone.
-fn truncated(cluster: &mut Cluster, leader: u64) -> u64 {
+/// Up to where a store's log is gone.
+pub(crate) fn truncated(cluster: &mut Cluster, store: u64) -> u64 {
     let region = cluster.regions[0].id;
-    let statuses = cluster.store(leader).parts.as_ref().unwrap().router.statuses();
+    let statuses = cluster.store(store).parts.as_ref().unwrap().router.statuses();
     statuses.iter().find(|status| status.region.id == region).unwrap().truncated
 }
 
