@@ -107,12 +107,18 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
     // The workloads are too small to reach the default quotas and thresholds.
     let paced = sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced);
     let Some(running) = paced.and_then(|store| store.running.as_ref()) else { return };
-    if sim.seed % 5 == 4 {
-        running.parts.router.set_entry_quotas(1024 << (sim.seed % 3));
+    if let Some(bytes) = small_entry_quota(sim, store) {
+        running.parts.router.set_entry_quotas(bytes);
     }
     if sim.seed % 7 < 2 {
         running.parts.router.compact_logs_early(128 << (sim.seed % 4));
     }
+}
+
+/// The size of a store's quotas for log entries, in the seeds that reduce them.
+pub(super) fn small_entry_quota(sim: &Simulation, store: u64) -> Option<u64> {
+    let is_paced = sim.settings.ext.combined && sim.stores[&store].ext.is_paced;
+    (is_paced && sim.seed % 5 == 4).then(|| 1024 << (sim.seed % 3))
 }
 
 /// Called when a region's data on a store reflects exactly the entries up to `applied`.

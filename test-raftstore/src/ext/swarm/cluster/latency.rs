@@ -16,6 +16,7 @@ use raftstore::region::peer_on_store;
 
 use super::stalled_disks::{allows_trial, leader_of, unhealthy_stores, write};
 use super::{Pace, note, now_ms};
+use crate::ext::hooks::small_entry_quota;
 use crate::ext::workload::Workload;
 use crate::faults::HEALTHY_SYNC;
 use crate::rng::SeededRng;
@@ -30,6 +31,8 @@ const DRAIN_MS: u64 = 2_000;
 /// How many writes in a row each region must serve, all in one term unless the slowness is intermittent.
 const WRITES: u32 = 3;
 const WRITE_INTERVAL_MS: u64 = 500;
+/// About the size of a write's log entry.
+const WRITE_BYTES: u64 = 100;
 /// The time to catch up on fast disks and links, which may include a snapshot's timeout.
 const CATCH_UP_MS: u64 = 30_000;
 /// How often a returning store must apply all that was committed when it last had, each within the election bound.
@@ -233,6 +236,15 @@ impl Latency {
         }
     }
 
+    /// A store persists at most one quota of entries per sync, so it can catch up only if that is more than the writes
+    /// add meanwhile. A reduced quota is raised to twice as much.
+    fn fit_quota_to_writes(&self, sim: &Simulation, store: u64) {
+        let (Some(small), Some(running)) = (small_entry_quota(sim, store), &sim.stores[&store].running) else { return };
+        let sync_ms = self.slowness.syncs.0.get(&store).map_or(0, |delay| delay.length / 1_000);
+        let bytes_per_sync = sim.newest_regions().len() as u64 * WRITE_BYTES * sync_ms / WRITE_INTERVAL_MS;
+        running.parts.router.set_entry_quotas(small.max(2 * bytes_per_sync));
+    }
+
     fn catch_up_bound_ms(&self) -> u64 {
         CATCH_UP_MS + u64::from(TARGETS) * self.slowness.election_bound_ms()
     }
@@ -298,6 +310,7 @@ impl Workload for Latency {
                 if is_over {
                     self.phase = Phase::CatchUp { victim, since_ms: now_ms };
                     sim.on_restart(victim, sim.stores[&victim].incarnation)?;
+                    self.fit_quota_to_writes(sim, victim);
                 }
             }
             Phase::CatchUp { victim, since_ms } => {
