@@ -352,7 +352,8 @@ fn an_unavailable_source_ends_after_the_merge_and_takes_no_data_with_it() {
         let forgotten = Region { id: source_id, ..Default::default() };
         for (known, damaged) in [(forgotten, vec![source_id]), (pair.current(pair.target.id), Vec::new())] {
             pair.cluster.reports.known.lock().unwrap().insert(known.id, known);
-            pair.cluster.tick(60);
+            // A target that was held back still has to get its snapshot.
+            pair.cluster.tick(if is_loss_accepted { 21 } else { 60 });
             assert_eq!(reported(&pair.cluster, follower), damaged);
             // Otherwise the source holds its range, and the target's snapshot waits for its end.
             let has_snapshot = is_loss_accepted || damaged.is_empty();
