@@ -13,7 +13,7 @@ use proto::{
     eraftpb::MessageType,
     extpb::WriteId,
     format,
-    kvrpcpb::{self, GetRequest, Mutation, Op, PessimisticLockRequest},
+    kvrpcpb::{self, GetRequest, Mutation, Op, PessimisticLockRequest, PrewriteRequest},
     metapb::{Peer, Region},
     raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage},
 };
@@ -106,6 +106,26 @@ impl Pair {
 
     pub(crate) fn transactions(&self) -> TxnStore<RaftStorage<storage::MemEngine>> {
         TxnStore::new(RaftStorage::new(router(&self.cluster, self.leader).clone()), Limits::default())
+    }
+
+    /// Prewrites `key` in the target for an async commit, and returns the smallest commit timestamp that it allows.
+    pub(crate) fn min_commit_ts(
+        &mut self,
+        transactions: &TxnStore<RaftStorage<storage::MemEngine>>,
+        key: &'static str,
+    ) -> u64 {
+        let request = PrewriteRequest {
+            mutations: vec![Mutation { op: Op::Put as i32, key: key.into(), value: "v".into(), ..Default::default() }],
+            primary_lock: key.into(),
+            start_version: 50,
+            use_async_commit: true,
+            ..Default::default()
+        };
+        let target = self.current(self.target.id);
+        let context = self.context(&target);
+        let response = self.run(transactions.run(&context, request, &Unlimited));
+        assert_eq!((response.errors, response.region_error), (Vec::new(), None));
+        response.min_commit_ts
     }
 
     /// Lets the cluster work until `future` is ready.

@@ -12,7 +12,6 @@ use std::{
 
 use proto::{
     eraftpb::{ConfChangeType, MessageType},
-    kvrpcpb::{Mutation, Op, PrewriteRequest},
     metapb::{Peer, Region},
     raft_cmdpb::{AdminRequest, AdminResponse},
     raft_serverpb::{PeerState, RaftMessage},
@@ -22,7 +21,6 @@ use raftstore::{
     ext::{flashback, merge::prepare, recovery::mark_unavailable},
     store::region_states,
 };
-use storage::raw::Unlimited;
 
 use crate::{
     common::Answer,
@@ -150,28 +148,14 @@ fn an_async_commit_after_a_merge_is_later_than_all_reads_of_the_source() {
     let now = Arc::new(AtomicU64::new(100));
     let clock = now.clone();
     let transactions = pair.transactions().with_timestamps(Arc::new(move || clock.fetch_add(1, Ordering::SeqCst)));
-    let min_commit_ts = |pair: &mut Pair, key: &'static str| {
-        let request = PrewriteRequest {
-            mutations: vec![Mutation { op: Op::Put as i32, key: key.into(), value: "v".into(), ..Default::default() }],
-            primary_lock: key.into(),
-            start_version: 50,
-            use_async_commit: true,
-            ..Default::default()
-        };
-        let target = pair.current(pair.target.id);
-        let context = pair.context(&target);
-        let response = pair.run(transactions.run(&context, request, &Unlimited));
-        assert_eq!((response.errors, response.region_error), (Vec::new(), None));
-        response.min_commit_ts
-    };
-    assert!(min_commit_ts(&mut pair, "x") > 100);
+    assert!(pair.min_commit_ts(&transactions, "x") > 100);
     // A source that is led from another store could serve reads up to this timestamp.
     now.store(500, Ordering::SeqCst);
-    assert!(min_commit_ts(&mut pair, "y") < 500, "the target has no reason yet to take a timestamp");
+    assert!(pair.min_commit_ts(&transactions, "y") < 500, "the target has no reason yet to take a timestamp");
     pair.prepare().unwrap();
     pair.cluster.tick(2);
     pair.assert_merged();
-    assert!(min_commit_ts(&mut pair, "a") > 500);
+    assert!(pair.min_commit_ts(&transactions, "a") > 500);
 }
 
 #[test]

@@ -8,13 +8,9 @@ use std::{
     time::Duration,
 };
 
-use proto::{
-    eraftpb::MessageType,
-    kvrpcpb::{Mutation, Op, PrewriteRequest},
-    raft_serverpb::RaftMessage,
-};
+use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
 use raftstore::{Clock, Config, ReadCommand, Refusal, RegionSnapshot, store::Layout};
-use storage::{Cf, Reader, raw::Unlimited};
+use storage::{Cf, Reader};
 
 use crate::{
     answer::Answer,
@@ -173,25 +169,14 @@ fn an_async_commit_is_later_than_a_read_on_a_follower() {
     let mut pair = Pair::new(Config::default());
     start_clock(&pair.cluster, &Arc::default());
     let transactions = pair.transactions().with_timestamps(Arc::new(|| 100));
-    let min_commit_ts = |pair: &mut Pair, key: &'static str| {
-        let request = PrewriteRequest {
-            mutations: vec![Mutation { op: Op::Put as i32, key: key.into(), value: "v".into(), ..Default::default() }],
-            primary_lock: key.into(),
-            start_version: 50,
-            use_async_commit: true,
-            ..Default::default()
-        };
-        let context = pair.context(&pair.target);
-        pair.run(transactions.run(&context, request, &Unlimited)).min_commit_ts
-    };
-    assert!((100..READ_TS).contains(&min_commit_ts(&mut pair, "x")));
+    assert!((100..READ_TS).contains(&pair.min_commit_ts(&transactions, "x")));
 
     let (answer, follower) = (Answer::<RegionSnapshot<Snapshot>>::default(), pair.follower());
     let (header, callback) = (header_of(&pair.target, follower), answer.callback(pair.cluster.open.add(follower)));
     router(&pair.cluster, follower).read_replica(ReadCommand { header, callback }, READ_TS);
     pair.cluster.tick(2);
     answer.given().unwrap();
-    assert!(min_commit_ts(&mut pair, "y") > READ_TS);
+    assert!(pair.min_commit_ts(&transactions, "y") > READ_TS);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use storage::{Cf, Engine, Reader, engine::mem::MemFault};
 use crate::{
     common::Cluster,
     conf_change::region,
+    exact_splits::router,
     snapshots::{caught_up, one_falls_behind, region_state, truncated},
     split::{header_of, on_disk, parts, split_at},
 };
@@ -235,7 +236,7 @@ fn a_restore_that_was_given_up_wipes_out_no_neighbour() {
     cluster.tick(300);
     let has_child = |cluster: &mut Cluster| on_disk(cluster, away).iter().any(|region| region.id == child.id);
     assert!(!has_child(&mut cluster), "the parent's files may yet be restored");
-    cluster.store(away).parts.as_ref().unwrap().router.accept_loss();
+    router(&cluster, away).accept_loss();
     cluster.tick(300);
     assert!(has_child(&mut cluster));
     let key = if child.start_key.is_empty() { "k1" } else { "k59" };
