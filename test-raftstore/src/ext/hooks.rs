@@ -105,8 +105,7 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
     sim.note_return(store);
     sim.repeat_consent(store);
     // The workloads are too small to reach the default quotas and thresholds.
-    let paced = sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced);
-    let Some(running) = paced.and_then(|store| store.running.as_ref()) else { return };
+    let Some(running) = paced_store(sim, store).and_then(|store| store.running.as_ref()) else { return };
     if let Some(bytes) = small_entry_quota(sim, store) {
         running.parts.router.set_entry_quotas(bytes);
     }
@@ -117,8 +116,12 @@ pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
 
 /// The size of a store's quotas for log entries, in the seeds that reduce them.
 pub(super) fn small_entry_quota(sim: &Simulation, store: u64) -> Option<u64> {
-    let is_paced = sim.settings.ext.combined && sim.stores[&store].ext.is_paced;
-    (is_paced && sim.seed % 5 == 4).then(|| 1024 << (sim.seed % 3))
+    (paced_store(sim, store).is_some() && sim.seed % 5 == 4).then(|| 1024 << (sim.seed % 3))
+}
+
+/// The store, if it is paced in a combined run: only those get reduced quotas and thresholds.
+fn paced_store(sim: &Simulation, store: u64) -> Option<&SimStore> {
+    sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced)
 }
 
 /// Called when a region's data on a store reflects exactly the entries up to `applied`.
