@@ -451,9 +451,9 @@ soak: $(benchmarked) ## measure the memory use of stores, idle and under load (S
 .PHONY: setup
 setup: setup-cluster+raft-peer+fixtures+python ## install the build and test dependencies on Debian or Ubuntu; each target also installs what it needs
 
-# setup-rust, or what scripts/setup.sh lists, joined by a plus sign.
+# The tasks of scripts/setup.sh, joined by plus signs. It always installs Rust, so `rust` is no task.
 setup-%:
-	@bash scripts/setup.sh $(subst +, ,$(filter-out rust,$*))
+	@bash scripts/setup.sh $(filter-out rust,$(subst +, ,$*))
 
 .PHONY: lint
 lint: setup-rocksdb+raft-peer+python ## check formatting, lints, documentation, generated code and dependencies

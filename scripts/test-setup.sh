@@ -51,6 +51,17 @@ succeeds
 not_called 'sudo|apt-get'
 fails_with 'administrator to run: apt-get install git$' git
 
+machine "the Makefile and the parts of test-all ask only for valid tasks" cargo cc
+fails_with 'valid tasks: ' misspelled
+valid=" $(sed -n 's/.*valid tasks: //p' "$home/output") "
+targets=$(grep -ohE 'setup-[a-z0-9+-]+' Makefile tests/tiers.toml | sort -u)
+for target in $targets; do
+  tasks=$(make --dry-run "$target" | grep -oP '^bash scripts/setup.sh\K.*')
+  for task in $tasks; do
+    [[ $valid == *" $task "* ]] || die "$target asks for the unknown task '$task'"
+  done
+done
+
 for installer in curl wget rustup; do
   for sudo in '' sudo; do
     machine "Rust is installed with $installer${sudo:+, although sudo rejects the user}" cc "$installer" ${sudo:+"$sudo"}
