@@ -46,15 +46,17 @@ serve() {
 
 # The page with a script behind it that clicks, and writes down what it has found.
 try() {
-  local clicks=$folder/clicks.html page
+  local clicks=$folder/clicks.html page log
   {
     sed '$d' "$folder/index.html"
     cat lab/playground/tests/clicks.js
     echo '</script>'
   } >"$clicks"
-  page=$(bash scripts/browse.sh "file://$clicks" 60000) || die "cannot run Chromium"
-  sed -n '/<pre id="clicks">/,/<\/pre>/{s/<[^>]*>//g;p}' <<<"$page"
-  grep -q 'All clicks did what they should' <<<"$page" || die "the playground's browser test failed"
+  page=$(timeout 600 bash scripts/browse.sh "file://$clicks") || die "Chromium failed, or the clicks did not end"
+  # Only the log counts: the page also contains the script, and with it every sentence that the script can write.
+  log=$(sed -n '/<pre id="clicks">/,/<\/pre>/{s/<[^>]*>//g;p}' <<<"$page")
+  echo "${log:-the page failed before the first click; open $clicks, and read the console}"
+  grep -qx 'All clicks did what they should' <<<"$log" || die "the playground's browser test failed"
 }
 
 case "${1:-}" in

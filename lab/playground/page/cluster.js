@@ -1,6 +1,7 @@
 // The simulator, which is in this page, and the list of all that was done to it. A step back is a shorter list.
 
-const code = new WebAssembly.Module(Uint8Array.from(atob($('module').textContent), letter => letter.charCodeAt(0)));
+// Chromium refuses to compile or instantiate a module above 8 MB synchronously, and this one is larger.
+const code = WebAssembly.compile(Uint8Array.from(atob($('module').textContent), letter => letter.charCodeAt(0)));
 let simulator = null;
 /** What it was asked last. */
 let last = '';
@@ -17,8 +18,8 @@ function keep(request, now) {
 }
 
 /** Makes a simulator that has not gone further than the request. */
-function begin(request) {
-  simulator = new WebAssembly.Instance(code).exports;
+async function begin(request) {
+  simulator = (await WebAssembly.instantiate(await code)).exports;
   kept = kept.filter(one => goesOn(request, one.request));
   const nearest = kept.at(-1), { memory } = simulator;
   if (!nearest) return;
@@ -27,9 +28,9 @@ function begin(request) {
 }
 
 /** What the cluster is like after a list. */
-function ask(list) {
+async function ask(list) {
   const request = list.join('\n');
-  if (!simulator || !goesOn(request, last)) begin(request);
+  if (!simulator || !goesOn(request, last)) await begin(request);
   last = request;
   const { memory, room, show, answer, answer_length: length } = simulator;
   const bytes = new TextEncoder().encode(request), place = room(bytes.length);
@@ -68,20 +69,20 @@ const sceneName = () => run.cluster.split(' ')[0];
 function restart(cluster, list) {
   [simulator, kept] = [null, []];
   Object.assign(run, { cluster, list, picture: NOTHING, events: new Map() });
-  go(list.length);
+  return go(list.length);
 }
 
 /** Goes to a moment of the list. */
-function go(at) {
+async function go(at) {
   run.at = Math.max(0, Math.min(at, run.list.length));
   const until = end => ask([run.cluster, ...run.list.slice(0, end)]);
-  const { picture, events = [], broken, error } = until(run.at);
+  const { picture, events = [], broken, error } = await until(run.at);
   if (error) throw new Error(error);
   run.broken = broken;
   run.picture = picture ?? run.picture;
   // The stores have panicked before anything was shown: the last that can be shown is earlier in the list.
   for (let end = run.at - 1; end >= 0 && run.picture === NOTHING; end--) {
-    const earlier = until(end);
+    const earlier = await until(end);
     run.picture = earlier.picture ?? NOTHING;
     events.push(...earlier.events ?? []);
   }
@@ -90,10 +91,10 @@ function go(at) {
 }
 
 /** Does something new. What had been taken back is gone then. */
-function act(...lines) {
+async function act(...lines) {
   if (run.broken) return;
   run.list = [...run.list.slice(0, run.at), ...lines];
-  go(run.list.length);
+  await go(run.list.length);
 }
 
 const causeOf = one => run.events.get(one.cause);

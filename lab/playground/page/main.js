@@ -69,21 +69,36 @@ function stop() {
   playing = 0;
 }
 
-/** Does something, or nothing if there is nothing to do. */
-function does(...lines) {
-  act(...lines);
+/** Settles after the last queued action. */
+let queue = Promise.resolve();
+
+/** Runs an action after all earlier ones, because input can arrive while an action waits for a new simulator. */
+function enqueue(action) {
+  queue = queue.then(action).catch(error => {
+    stop();
+    console.error(error);
+    $('verdict').className = 'wrong';
+    $('verdict').textContent = `The playground failed: ${error.message}`;
+  });
+}
+
+async function perform(...lines) {
+  await act(...lines);
   if (run.broken) stop();
   show();
 }
 
-function moveTo(at) {
+/** Does something, or nothing if there is nothing to do. */
+const does = (...lines) => enqueue(() => perform(...lines));
+
+async function moveTo(at) {
   stop();
-  go(at);
+  await go(at);
   show();
 }
 
 /** What was taken back is done again; behind it time goes on. */
-const forwards = line => run.at < run.list.length ? moveTo(run.at + 1) : (stop(), does(line));
+const forwards = line => run.at < run.list.length ? moveTo(run.at + 1) : (stop(), perform(line));
 
 /** Nothing moves under a finger, or behind an open list: a click has to end where it began. */
 let isHeld = false;
@@ -97,15 +112,16 @@ function play() {
 }
 
 /** Opens a scenario, or a moment: `1.3;wait 2000;cut 1 2`. A scene other than a cluster follows the numbers: `1.3.elections`. */
-function open(address) {
+async function open(address) {
   stop();
   const [start, ...list] = decodeURIComponent(address).split(';');
   const isMoment = /^\d+\.\d(\.\w+)?$/.test(start), name = Object.hasOwn(SCENARIOS, start) ? start : 'elect', scenario = SCENARIOS[name];
   const [seed, stores, scene = 'cluster'] = isMoment ? start.split('.') : [1, scenario.stores, scenario.scene];
   region = 0;
   try {
-    restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
+    await restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
   } catch (error) {
+    if (address === 'elect') throw error;
     console.warn(error);
     return open('elect');
   }
@@ -134,9 +150,9 @@ function address() {
 }
 
 const hands = {
-  ArrowRight: () => forwards('step'),
-  ArrowLeft: () => moveTo(run.at - 1),
-  Home: () => moveTo(0),
+  ArrowRight: () => enqueue(() => forwards('step')),
+  ArrowLeft: () => enqueue(() => moveTo(run.at - 1)),
+  Home: () => enqueue(() => moveTo(0)),
   ' ': play,
   n: () => { stop(); does('news'); },
   w: () => document.querySelector('aside form:not([hidden]) button')?.click(),
@@ -161,7 +177,12 @@ $('first').onclick = hands.Home;
 $('news').onclick = hands.n;
 $('play').onclick = play;
 $('help').onclick = hands['?'];
-$('moment').oninput = () => moveTo(Number($('moment').value));
+/** Every queued move goes to the slider's newest position, so a drag builds up no backlog. */
+let draggedTo = 0;
+$('moment').oninput = () => {
+  draggedTo = Number($('moment').value);
+  enqueue(() => moveTo(draggedTo));
+};
 $('region').onchange = () => { region = Number($('region').value); show(); };
 $('client').onsubmit = sent => {
   sent.preventDefault();
@@ -183,8 +204,8 @@ $('share').onclick = async () => {
 };
 $('scenario').append(...Object.entries(SCENARIOS).map(([value, { title }]) => el('option', { value }, title)));
 $('scenario').onchange = () => { location.hash = $('scenario').value; };
-onhashchange = () => open(location.hash.slice(1));
-open(location.hash.slice(1));
+onhashchange = () => enqueue(() => open(location.hash.slice(1)));
+onhashchange();
 new ResizeObserver(() => {
   // In another room nothing travels from where it was.
   dots.clear();
