@@ -62,11 +62,12 @@ fn a_failing_seed_shrinks_to_what_it_needs() {
     }
 }
 
-/// The page as a browser has it after a moment.
+/// The rendered page without its scripts, whose data and source contain text that the page may not show.
 fn browse(page: &Path) -> String {
     let output = Command::new("bash").arg("../scripts/browse.sh").arg(page).stderr(Stdio::inherit()).output().unwrap();
     assert!(output.status.success(), "the browser: {}", output.status);
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    let page = String::from_utf8_lossy(&output.stdout);
+    page.split("</script>").map(|part| part.split_once("<script").map_or(part, |(shown, _)| shown)).collect()
 }
 
 /// A failure whose trace is in `directory`.
