@@ -42,6 +42,9 @@
 //!
 //! These modules are the core, which the course teaches. Every other feature is in [`ext`].
 
+// WebAssembly has no `threads`, the only user of some items.
+#![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
+
 pub mod apply;
 pub mod batch;
 pub mod build;
