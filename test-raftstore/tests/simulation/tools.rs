@@ -95,7 +95,7 @@ fn a_browser_shows_a_failed_run() {
     let failure = failed_run(directory.path());
     let page = browse(failure.trace.as_ref().unwrap());
     let seed = format!("page, seed {}, step {}", failure.seed, failure.step);
-    for shown in [failure.id, &seed, "★ leader", "Key ranges by store"] {
+    for shown in [failure.id, &seed, "<th>role</th>", "Key ranges by store"] {
         assert!(page.contains(shown), "{shown:?} is not in\n{page}");
     }
 }
