@@ -1,9 +1,23 @@
 #!/usr/bin/env bash
-# Prints a page as a browser has it after a while, for tests. Without Chromium it exits with 69.
+# Prints a page as Chromium has rendered it, for tests. Without Chromium it exits with 69.
+# The output omits the page's scripts: they contain text that the page may never show, which a test must not find.
 #
 #   scripts/browse.sh URL [MILLISECONDS]
 #   scripts/browse.sh --pipe    speaks the DevTools protocol on standard input and output, until the input ends
 set -euo pipefail
+
+without_scripts() {
+  awk '{
+    rest = $0
+    while (at = index(rest, tag = in_script ? "</script>" : "<script")) {
+      if (!in_script) printf "%s", substr(rest, 1, at - 1)
+      rest = substr(rest, at + length(tag))
+      in_script = !in_script
+    }
+    if (!in_script) print rest
+  }'
+}
+
 browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome) || {
   echo "cannot test the page: Chromium is not installed; run make setup-browser" >&2
   exit 69
@@ -19,5 +33,5 @@ if ((EUID == 0)); then options+=(--no-sandbox); fi
 if [[ $1 == --pipe ]]; then
   "$browser" "${options[@]}" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1
 else
-  "$browser" "${options[@]}" "--virtual-time-budget=${2:-5000}" --dump-dom "$1" 2>/dev/null
+  "$browser" "${options[@]}" "--virtual-time-budget=${2:-5000}" --dump-dom "$1" 2>/dev/null | without_scripts
 fi

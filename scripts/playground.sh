@@ -53,7 +53,6 @@ try() {
     echo '</script>'
   } >"$clicks"
   page=$(timeout 600 bash scripts/browse.sh "file://$clicks") || die "Chromium failed, or the clicks did not end"
-  # Only the log counts: the page also contains the script, and with it every sentence that the script can write.
   log=$(sed -n '/<pre id="clicks">/,/<\/pre>/{s/<[^>]*>//g;p}' <<<"$page")
   echo "${log:-the page failed before the first click; open $clicks, and read the console}"
   grep -qx 'All clicks did what they should' <<<"$log" || die "the playground's browser test failed"

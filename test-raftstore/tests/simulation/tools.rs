@@ -62,12 +62,19 @@ fn a_failing_seed_shrinks_to_what_it_needs() {
     }
 }
 
-/// The rendered page without its scripts, whose data and source contain text that the page may not show.
-fn browse(page: &Path) -> String {
-    let output = Command::new("bash").arg("../scripts/browse.sh").arg(page).stderr(Stdio::inherit()).output().unwrap();
+/// The page as a browser renders it when opened at `fragment`.
+fn browse(page: &Path, fragment: &str) -> String {
+    let url = format!("file://{}#{fragment}", page.display());
+    let output = Command::new("bash").arg("../scripts/browse.sh").arg(url).stderr(Stdio::inherit()).output().unwrap();
     assert!(output.status.success(), "the browser: {}", output.status);
-    let page = String::from_utf8_lossy(&output.stdout);
-    page.split("</script>").map(|part| part.split_once("<script").map_or(part, |(shown, _)| shown)).collect()
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The run that a page embeds.
+fn data_of(page: &Path) -> serde_json::Value {
+    let written = fs::read_to_string(page).unwrap();
+    let data = written.split_once("id=data>").and_then(|(_, rest)| rest.split_once("</script>")).unwrap().0;
+    serde_json::from_str(data).unwrap()
 }
 
 /// A failure whose trace is in `directory`.
@@ -80,10 +87,7 @@ fn failed_run(directory: &Path) -> Box<Failure> {
 fn a_failed_run_leaves_a_page_with_its_events() {
     let directory = tempfile::tempdir().unwrap();
     let failure = failed_run(directory.path());
-    let path = failure.trace.as_ref().expect("the page is there");
-    let written = fs::read_to_string(path).unwrap();
-    let data = written.split_once("id=data>").and_then(|(_, rest)| rest.split_once("</script>")).unwrap().0;
-    let data: serde_json::Value = serde_json::from_str(data).unwrap();
+    let data = data_of(failure.trace.as_ref().expect("the page is there"));
     assert_eq!(data["verdict"]["rule"], failure.id);
     assert!(data["events"].as_array().is_some_and(|events| events.len() > 100));
 }
@@ -93,11 +97,18 @@ fn a_failed_run_leaves_a_page_with_its_events() {
 fn a_browser_shows_a_failed_run() {
     let directory = tempfile::tempdir().unwrap();
     let failure = failed_run(directory.path());
-    let page = browse(failure.trace.as_ref().unwrap());
+    let path = failure.trace.as_ref().unwrap();
+    let page = browse(path, "");
     let seed = format!("page, seed {}, step {}", failure.seed, failure.step);
     for shown in [failure.id, &seed, "<th>role</th>", "Key ranges by store"] {
         assert!(page.contains(shown), "{shown:?} is not in\n{page}");
     }
+
+    let data = data_of(path);
+    let won = |event: &&serde_json::Value| event["kind"] == "role" && event["role"] == "leader";
+    let election = data["events"].as_array().unwrap().iter().find(won).expect("the run elects a leader");
+    let page = browse(path, &format!("event={}&region={}", election["id"], election["region"]));
+    assert!(page.contains("★ leader"), "the leader is not marked in\n{page}");
 }
 
 #[test]
