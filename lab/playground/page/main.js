@@ -111,20 +111,26 @@ function play() {
   show();
 }
 
-/** Opens a scenario, or a moment: `1.3;wait 2000;cut 1 2`. A scene other than a cluster follows the numbers: `1.3.elections`. */
+/** Opens what the URL asks for, or else the first scenario with a warning. */
 async function open(address) {
-  stop();
-  const [start, ...list] = decodeURIComponent(address).split(';');
-  const isMoment = /^\d+\.\d(\.\w+)?$/.test(start), name = Object.hasOwn(SCENARIOS, start) ? start : 'elect', scenario = SCENARIOS[name];
-  const [seed, stores, scene = 'cluster'] = isMoment ? start.split('.') : [1, scenario.stores, scenario.scene];
-  region = 0;
   try {
-    await restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
+    await load(address || 'elect');
   } catch (error) {
-    if (address === 'elect') throw error;
     console.warn(error);
-    return open('elect');
+    await load('elect');
+    $('story').prepend(el('p', { className: 'wrong' }, `This link cannot be opened (${error.message}). Check that it is complete, or choose a scenario above.`));
   }
+}
+
+/** Loads a scenario, or a moment: `1.3;wait 2000;cut 1 2`. A scene other than a cluster follows the numbers: `1.3.elections`. */
+async function load(address) {
+  stop();
+  const [name, ...list] = decodeURIComponent(address).split(';');
+  const isMoment = /^\d+\.\d(\.\w+)?$/.test(name), scenario = SCENARIOS[name];
+  if (!isMoment && !Object.hasOwn(SCENARIOS, name)) throw new Error(`there is no scenario "${name}"`);
+  const [seed, stores, scene = 'cluster'] = isMoment ? name.split('.') : [1, scenario.stores, scenario.scene];
+  region = 0;
+  await restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
   isBareGroup = scene === 'elections' || scene === 'replication';
   for (const part of document.querySelectorAll('[data-scenes]')) part.hidden = !part.dataset.scenes.includes(scene);
   // A move takes seconds, and a message milliseconds.
@@ -132,9 +138,11 @@ async function open(address) {
   dots.clear();
   $('dots').replaceChildren();
   $('scenario').value = isMoment ? '' : name;
-  const leader = run.picture.stores.find(store => store.peers[0]?.role === 'leader')?.id ?? '';
+  const leader = run.picture.stores.find(store => store.peers[0]?.role === 'leader')?.id;
   const story = isMoment ? ['This state was restored from a shared link.', 'Step back to see what led to it, or continue from here.'] : scenario.story;
-  $('story').innerHTML = isMoment || scenario ? story.map(text => `<p>${text.replace('%leader', leader)}</p>`).join('') : '';
+  // An unwritten exercise can stop a scenario before it has a leader.
+  const paragraphs = story.filter(text => leader || !text.includes('%leader'));
+  $('story').innerHTML = paragraphs.map(text => `<p>${text.replace('%leader', leader)}</p>`).join('');
   show();
 }
 

@@ -3,7 +3,7 @@
 const SCENARIOS = {
   elect: {
     title: '2AA: your nodes elect a leader', scene: 'elections', stores: 3, list: [],
-    story: ['Three nodes run your code. Press <b>Step</b> or <b>Play</b> until one of them leads.', '<b>Crash</b> the leader, and restart it after the next election. Then click one of the leader’s links to cut it: why do its two ends keep deposing each other? No entry is replicated before 2AB.'],
+    story: ['Three nodes run your code. Press <b>Step</b> or <b>Play</b> until one of them leads.', '<b>Crash</b> the leader, and restart it after the next election. Then click the link between the new leader and the restarted node to cut it: why do its two ends keep deposing each other? No entry is replicated before 2AB.'],
   },
   replicate: {
     title: '2AB: your leader replicates entries', scene: 'replication', stores: 3, list: ['wait 1000'],

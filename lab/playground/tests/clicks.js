@@ -33,6 +33,14 @@ try {
   const [crashed] = leaders();
   await press(crashed.at(-1));
   check('another node replaces a crashed leader', await until('news', () => leaders().some(leader => leader !== crashed)));
+  const [successor] = leaders(), ends = [crashed, successor].map(name => name.at(-1));
+  await press(ends[0]);
+  await click($('news'));
+  const isBetweenEnds = link => ends.every(end => link.getAttribute('aria-label').includes(end));
+  await press('Enter', [...document.querySelectorAll('.link')].find(isBetweenEnds));
+  for (const next of [crashed, successor, crashed, successor]) {
+    check(`${next} deposes the other end of the cut link`, await until('news', () => String(leaders()) === next));
+  }
 
   await open('repair');
   const lastEntries = () => new Set(run.picture.stores.map(store => String(store.peers[0].log.at(-1))));
@@ -108,6 +116,18 @@ try {
   const shared = address().split('#')[1], now = seen();
   await open(shared);
   check('a link leads to the same moment', seen() === now);
+
+  for (const bad of ['<b>repiar', 'constructor', '100%', '1.3;jump', '1.3.nowhere']) {
+    await open(bad);
+    check(`the link #${bad} is reported`, $('story').textContent.includes('cannot be opened') && $('scenario').value === 'elect');
+  }
+  await open('<b>repiar');
+  check('and is quoted as text', $('story').textContent.includes('"<b>repiar"'));
+  await open('');
+  check('a URL without a scenario is no error', !$('story').textContent.includes('cannot be opened'));
+  SCENARIOS.leaderless = { ...SCENARIOS['a-write'], list: [] };
+  await open('leaderless');
+  check('the instructions name no leader if there is none', $('story').children.length === 1 && !$('story').textContent.includes('is the leader'));
   log.append('All clicks did what they should\n');
 } catch (error) {
   log.append(`${error.stack ?? error}\n`);
