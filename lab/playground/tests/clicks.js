@@ -110,7 +110,7 @@ try {
   check('an unwritten exercise is named', $('verdict').textContent.includes('election::tick_election of project 2AA'));
 
   for (const name of Object.keys(SCENARIOS)) {
-    await open(name);
+    await load(name);
     check(`${name} opens, and goes on`, !run.broken && await until('step', () => run.at >= SCENARIOS[name].list.length + 5) && !run.broken);
   }
   const shared = address().split('#')[1], now = seen();
