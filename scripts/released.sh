@@ -27,17 +27,18 @@ unpack() {
 }
 
 build_programs() (
-  local release=$1 cache=$2
-  say "building the programs of $release into $cache; this takes about ten minutes, on the first run only"
+  local release=$1 cache=$2 profile=release options=(--release -p server -p scheduler -p tinykv-ctl)
+  say "building the programs of $release into $cache; this takes 10 to 25 minutes, on the first run only"
   work=$cache.making
   rm -rf "$work"
   trap 'rm -rf "$work"' EXIT
   mkdir -p "$work/source" "$work/programs"
   unpack "$release" "$work/source"
+  # Through e74a79e8 the development profile is optimised.
+  if git merge-base --is-ancestor "$release" e74a79e8; then profile=debug options=(--workspace); fi
   cd "$work/source"
-  # Through e74a79e8 this profile is optimised. A later release will need --release.
-  CARGO_INCREMENTAL=0 cargo build --locked --workspace --target-dir "$work/target" "${RELEASED_PROGRAMS[@]/#/--bin=}"
-  cp "${RELEASED_PROGRAMS[@]/#/$work/target/debug/}" "$work/programs"
+  CARGO_INCREMENTAL=0 cargo build --locked "${options[@]}" --target-dir "$work/target" "${RELEASED_PROGRAMS[@]/#/--bin=}"
+  cp "${RELEASED_PROGRAMS[@]/#/$work/target/$profile/}" "$work/programs"
   mv -T "$work/programs" "$cache"
 )
 
