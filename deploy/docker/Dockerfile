@@ -1,6 +1,6 @@
 # The programs in one image. From the top of the repository:
 #
-#   docker build -f deploy/docker/Dockerfile --build-arg TINYKV_COMMIT="$(git rev-parse --short=7 HEAD)" -t tinykv:0.1.4 .
+#   docker build -f deploy/docker/Dockerfile --build-arg TINYKV_COMMIT="$(git rev-parse --short=7 HEAD)" -t tinykv:0.1.5 .
 
 FROM rust:1-bookworm AS build
 WORKDIR /src

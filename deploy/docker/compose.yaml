@@ -4,7 +4,7 @@
 name: tinykv
 
 x-process: &process
-  image: ${TINYKV_IMAGE:-tinykv:0.1.4}
+  image: ${TINYKV_IMAGE:-tinykv:0.1.5}
   # Build the image first. Without this, Compose would look for it on Docker Hub.
   pull_policy: never
   restart: unless-stopped

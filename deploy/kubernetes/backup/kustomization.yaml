@@ -7,4 +7,4 @@ images:
   # Set newName to the registry to which you pushed the image.
   - name: tinykv
     newName: registry.example/tinykv
-    newTag: 0.1.4
+    newTag: 0.1.5
