@@ -35,6 +35,8 @@ each() {
 # BEFORE prepares each command, and AFTER checks its effect.
 succeeds() { eval "${BEFORE:-}" && bash -o pipefail -c "$1" && eval "${AFTER:-}"; }
 run() { each succeeds "$@"; }
+# For a command whose error the manual shows.
+fails() { ! bash -c "$1" && eval "$AFTER"; }
 
 # Repeats a command until it succeeds.
 await() {
@@ -97,17 +99,21 @@ scenario_keys() {
   cluster 1
   run 'keyspace create (shop|DEFAULT --id 0|NAME --id ID)' ID=77
   printf '\x89PNG\0' >logo.png
-  run 'put .+'
+  run "put [^'].+"
+  AFTER='grep -q "belong to keyspace 1" output' each fails "put '.+"
   run 'txn put KEY VALUE' KEY=user/2
-  AFTER='grep -q . output' run "get [^'].*|scan( .+)?" N=5 START=a END=z
+  AFTER='grep -q . output' run "get [^'s].*|scan( .+)?" N=5 START=a END=z 5m=0s \
+    "2026-01-31T12:00:00Z=$(date -u +%FT%T.%3NZ)"
+  AFTER='grep -q "pass --raw" output' each fails 'get session/7'
   run 'txn mvcc .+|txn lock list.*' N=5 START=a END=z
   run 'keyspace list|completion bash|--version|tinykv --keyspace shop|\| tinykv'
-  run 'raw delete KEY|tinykv delete user/1'
+  run 'raw delete KEY|tinykv delete user/[12]'
   for page in "$SOURCES"/{aacd2bc2,a00e504a}/docs/start/quick-start.md "$SOURCES"/*/docs/use/command-line.md; do
     typed=$(grep -oP '^(tinykv|txn \d+)> \K.*' "$page")
     tinykv <<<"$typed"
   done
-  UNTIL='serves && printed alice' each start_and_stop 'tinykv watch( user/| PREFIX| --name NAME)?' PREFIX=user
+  UNTIL='serves && printed alice' each start_and_stop 'tinykv watch( user/| PREFIX| --name NAME| --prefix .+)?' \
+    PREFIX=user
   UNTIL='TINYKV_KEYSPACE=shop serves && printed alice' each start_and_stop 'shop watch'
   each confirmed 'delete (--prefix user/|--all --keyspace NAME)' NAME=shop
   [[ $(tinykv scan --prefix user/ --count) == 0 && $(tinykv --keyspace shop scan --count) == 0 ]]
@@ -117,6 +123,7 @@ scenario_keys() {
     "([0-9]{18}|TO)=$(tinykv-ctl txn put user/a old | grep -oE '[0-9]{18}')"
   run 'flashback (0s|5m)'
   run 'gc remove (rescue|dump|tinykv_feed_NAME)'
+  BEFORE='tinykv-ctl gc hold backup --global --ttl 1h' run 'gc remove tinykv_backup_.+' 'tinykv_backup_\w+=backup'
   run 'gc (status|run.*)'
 }
 
@@ -127,15 +134,19 @@ scenario_files() {
   tinykv-ctl keyspace create shop
   printf 'key,value\nuser/1,Ada\nuser/2,Zoë\n' >users.csv
   gzip --keep users.csv
-  run 'import (users|FILE).csv.*|zcat .*' FILE=users
+  run 'import (users|rows|items|FILE).csv.*|zcat .*' '(rows|items|FILE)=users'
+  printf 'id,name,city\n1,Ada,London\n' >people.csv
+  AFTER='grep -q Ada output' run 'import people.csv .*'
   printf '%s' '{"text":"two\nlines","path":"C:\\Users"}' | tinykv put user/3 --value-file -
-  BEFORE='rm users.csv' AFTER='grep Zoë users.csv' run 'export users.csv.*'
+  BEFORE='rm users.csv' AFTER='grep Zoë users.csv' run 'export (users|copy).csv.*' copy=users
+  BEFORE='tinykv put --raw --ttl 10m session/7 token' AFTER='grep -q expires_at output' run 'export - --raw'
   BEFORE='tinykv --keyspace shop delete user/3' AFTER='diff <(tinykv scan) <(tinykv --keyspace shop scan)' \
-    run 'export - .*'
+    run 'export - \| .*'
   # Each source program is replaced by its recorded output.
   cp "$SOURCES"/e74a79e8/cmd/tinykv/tests/files/etcdctl.json .
   printf 'p\tAda\n' >postgres.txt
-  AFTER='tinykv get a | grep Users' run 'etcdctl .* import -' 'etcdctl .* json=cat etcdctl.json'
+  BEFORE='tinykv delete a' AFTER='tinykv get a | grep Users' \
+    run 'etcdctl .* import -( --format etcd)?' 'etcdctl .* json=cat etcdctl.json'
   AFTER='tinykv get p | grep -x Ada' run 'psql .* postgres' 'psql .* tinykv=<postgres.txt tinykv'
   # aacd2bc2 documents these inputs without a command line.
   AFTER='tinykv get a | grep -x x' attempt succeeds "echo a,1,x | tinykv import - --value-column 3"
@@ -145,7 +156,8 @@ scenario_files() {
 
 scenario_bench() {
   cluster 1
-  AFTER='rm report.html' run 'tinykv bench .+' FILE=report 'ABE=ABE --records 100 --seconds 1 --clients 4'
+  AFTER='rm report.html' run 'bench ABE --report .+' FILE=report 'ABE=ABE --records 100 --seconds 1 --clients 4'
+  AFTER='rm report.html' run 'bench ABE --records .+' 'seconds 8=seconds 1'
 }
 
 restore() {
@@ -160,8 +172,11 @@ scenario_backup() {
   run 'backup-key .+'
   run 'backup (/[^ ]+|DEST --keyspace shop)'
   for _ in 2 3; do run 'backup --incremental .*'; done
+  # The manual restores the third backup of the second chain.
+  for _ in {1..10}; do run 'backup /[^ ]+ --keep 14'; done
+  run 'backup /.* --dry-run'
   run 'backup --verify [^ ]+'
-  restore 'restore /[^ ]+( --(backup|from|skip).*)?'
+  restore 'restore /[^ ]+( --(backup|from|prefix|skip).*)?'
   restore 'restore .* --keyspace shop' shop
   restore 'restore .* --as shop-monday' shop-monday
   restore 'restore .* --as monday' monday
@@ -202,12 +217,13 @@ scenario_s3() {
 }
 
 scenario_placement() {
-  local fourth
+  local fourth ids
   cluster 3 --manual
   await tinykv-ctl health
   run 'ctl (--json |\[.*\] )?(status|health|(store|region|scheduler member) list|scheduler (operators|settings))'
   UNTIL='printed LEADERS' each start_and_stop 'status --watch'
-  run 'region (show ID|check.*)|why (region|store) .+|store show 3' 'store ID=store 3' "(ID|4)=$region"
+  run 'region (show ID|check.*)|why (region|store) .+|store show 3' 'store ID=store 3' "(ID|4|48)=$region"
+  run 'store can-stop .+'
   run 'store (label .+|leaders .+ none)' ID=3
   run 'store leaders 3 balanced'
   store 4
@@ -220,14 +236,17 @@ scenario_placement() {
   run 'move-peer .+' "REGION=$region" "FROM=$fourth" TO=2
   run 'region operator .+' "(ID|REGION|4)=$region"
   UNTIL='printed REGION' each start_and_stop 'operators --watch'
-  run 'region split KEY'
-  run 'region merge 12 15' "12 15=$(region_of A) $(region_of z)"
+  for ids in '12 15' '44 48'; do
+    run 'region split KEY'
+    run "region merge $ids" "$ids=$(region_of A) $(region_of z)"
+  done
   run 'store remove 3'
   run 'store cancel-removal 3'
   run 'store remove ID' ID=3
   run 'store keep ID' ID=3
   store 5
   run 'scheduler set .+ .+' NAME=replicas-at-a-time VALUE=2
+  BEFORE='tinykv-ctl scheduler set exact-raw-splits on' run 'region split session:5'
 }
 
 # After a crash, the scheduler would wait before it allows a forced removal.
@@ -259,6 +278,7 @@ scenario_deploy() {
   await serves
   await tinykv-ctl health
   run '--scheduler 10[^ ]+ (status|.* list|scheduler operators)'
+  each await 'member can-stop s2'
   # On a busy machine another member may win the election, and the command says to try again.
   each await 'scheduler transfer-leader s3'
   lose 3
@@ -291,9 +311,10 @@ scenario_join() {
 }
 
 scenario_recovery() {
+  local name
   cluster 3
   tinykv-ctl keyspace create DEFAULT --id 0
-  tinykv-ctl keyspace create shop
+  for name in shop logs blog; do tinykv-ctl keyspace create "$name"; done
   stop "$scheduler"
   stop "${stores[3]}"
   BEFORE='rm -rf data/scheduler-new' run 'recover .*:20180 .*' 10.0.0.1=127.0.0.1 10.0.0.2:20180=127.0.0.1:20181
@@ -308,7 +329,8 @@ scenario_recovery() {
   store 1
   store 2
   await serves
-  run 'keyspace restore .+'
+  run 'keyspace restore (0 DEFAULT|.+ --config .+)'
+  run 'keyspace restore 1 shop' '1 shop=3 blog'
 }
 
 scenario_tls() {
@@ -331,7 +353,7 @@ scenario_tls() {
 scenario_start() {
   printf '[storage]\ndata-dir = "data/store"\n' >store.toml
   echo 'name = "s1"' >scheduler.toml
-  run '--print-config'
+  run '--print-config( \| grep .+)?'
   UNTIL='listens 127.0.0.1:20160' each start_and_stop '--standalone .*'
   UNTIL='listens 127.0.0.1:2379' each start_and_stop 'scheduler (--manual|--location-labels .+)'
   UNTIL='listens 127.0.0.1:2379' each start '--max-replicas 3'
@@ -339,7 +361,9 @@ scenario_start() {
   UNTIL='id_of 127.0.0.1:20180' each start_and_stop 'server --addr .*'
   UNTIL='printed "waiting for more stores"' each start_and_stop 'server (…|--labels .+)' 'server=& --data-dir data/store-1'
   stop "$scheduler"
-  UNTIL='printed "is ready"' each start 'tinykv up.*'
+  UNTIL='printed "is ready"' each start 'tinykv up( .* --port 12379)?'
+  UNTIL='printed scheduler_pid' each start 'tinykv up .* --port 0 .*' 'dir /tmp/shop-test=dir shop-test'
+  run 'tinykv up .* --restart-store .*' 'dir /tmp/shop-test=dir shop-test'
 }
 
 "scenario_$1"
