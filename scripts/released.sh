@@ -28,7 +28,7 @@ unpack() {
 
 build_programs() (
   local release=$1 cache=$2 profile=release options=(--release -p server -p scheduler -p tinykv-ctl)
-  say "building the programs of $release into $cache; this takes 10 to 25 minutes, on the first run only"
+  say "building the programs of $release into $cache; this takes 10 to 15 minutes, on the first run only"
   work=$cache.making
   rm -rf "$work"
   trap 'rm -rf "$work"' EXIT
@@ -37,7 +37,8 @@ build_programs() (
   # Through e74a79e8 the development profile is optimised.
   if git merge-base --is-ancestor "$release" e74a79e8; then profile=debug options=(--workspace); fi
   cd "$work/source"
-  CARGO_INCREMENTAL=0 cargo build --locked "${options[@]}" --target-dir "$work/target" "${RELEASED_PROGRAMS[@]/#/--bin=}"
+  CARGO_INCREMENTAL=0 cargo build --locked "${options[@]}" --target-dir "$work/target" \
+    "${RELEASED_PROGRAMS[@]/#/--bin=}"
   cp "${RELEASED_PROGRAMS[@]/#/$work/target/$profile/}" "$work/programs"
   mv -T "$work/programs" "$cache"
 )

@@ -132,9 +132,15 @@ async fn data_of_a00e504a_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: make test-all PARTS=ci"]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn data_of_e74a79e8_opens() {
     opens("e74a79e8").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=ci"]
+async fn data_of_0ee7bfd4_opens() {
+    opens("0ee7bfd4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,6 +171,18 @@ async fn each_backup_of_e74a79e8_restores() {
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn each_backup_of_e74a79e8_restores_with_its_key() {
     restores("e74a79e8", &["encrypted", "--key-file", "backup.key"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn each_backup_of_0ee7bfd4_restores() {
+    restores("0ee7bfd4", &["chain"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn each_backup_of_0ee7bfd4_restores_with_its_key() {
+    restores("0ee7bfd4", &["encrypted", "--key-file", "backup.key"]).await;
 }
 
 /// Restores each backup of the chain that the arguments in `source` select from the release's archive.

@@ -12,7 +12,7 @@ use super::{RENAMED_KEYS, read, record, root};
 
 const NONE: [&str; 0] = [];
 /// Make targets that `make handout` removes from the students' tree.
-const NOT_IN_HANDOUT: [&str; 28] = [
+const NOT_IN_HANDOUT: [&str; 29] = [
     "autograder",
     "bench-languages",
     "bench-raft",
@@ -38,6 +38,7 @@ const NOT_IN_HANDOUT: [&str; 28] = [
     "my-cluster",
     "my-shell",
     "my-stop",
+    "test-deployments",
     "test-design-%",
     "test-dist",
     "uninstall",

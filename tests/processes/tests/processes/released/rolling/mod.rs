@@ -213,4 +213,10 @@ macro_rules! upgrades {
     };
 }
 
-upgrades!(from_a417eff: "a417eff", from_aacd2bc2: "aacd2bc2", from_a00e504a: "a00e504a", from_e74a79e8: "e74a79e8");
+upgrades!(
+    from_a417eff: "a417eff",
+    from_aacd2bc2: "aacd2bc2",
+    from_a00e504a: "a00e504a",
+    from_e74a79e8: "e74a79e8",
+    from_0ee7bfd4: "0ee7bfd4"
+);
