@@ -28,8 +28,10 @@ cargo test --no-run --locked -p "${package##*/}" --test processes --target-dir "
   --config profile.release.opt-level=0 --config 'profile.release.lto="off"' --config profile.release.strip=true \
   --config profile.release.overflow-checks=true --message-format json-render-diagnostics >artifacts.json
 cp "$(sed -n 's|.*"executable":"\([^"]*/processes-[^"]*\)".*|\1|p' artifacts.json)" "$output/processes"
-# The tools' own tests need only the standard library.
+# The tools' own tests need only the standard library and tempfile, which the process tests use too.
+tempfile=$(sed -n 's|.*"\([^"]*/libtempfile-[^"]*[.]rlib\)".*|\1|p' artifacts.json | tail -n 1)
 for root in "${tools[@]}"; do
   CARGO_PKG_VERSION=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
-    rustc --test --edition 2024 --allow unused "${root#./}" -o "$output/$(basename "${root%/tests/*}")"
+    rustc --test --edition 2024 --allow unused --cfg 'feature="backup"' --extern "tempfile=$tempfile" \
+    -L "dependency=${tempfile%/*}" "${root#./}" -o "$output/$(basename "${root%/tests/*}")"
 done
