@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The releases for which `tests/released` has a correct submission against the last partial handout.
-const RELEASES: [&str; 2] = ["a00e504a", "e74a79e8"];
+const RELEASES: [&str; 3] = ["a00e504a", "e74a79e8", "0ee7bfd4"];
 
 /// Grades the guided projects with these ids, or all.
 pub fn run(mut ids: Vec<String>) -> Result<()> {
