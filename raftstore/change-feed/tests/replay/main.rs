@@ -11,7 +11,7 @@ use change_feed::{Address, News, Told, Wanted};
 use proptest::prelude::*;
 use proto::EpochVersion;
 use proto::cdcpb::change_data_request::KvApi;
-use proto::kvrpcpb::Op;
+use proto::kvrpcpb::{BatchRollbackRequest, Op};
 use proto::metapb::{Region, RegionEpoch};
 use raftstore::event::{ChangeCause, DataChange, EventKind, RegionChange, RegionEvent};
 use raftstore::ext::ExtensionCause;
@@ -175,6 +175,24 @@ fn start(world: &mut World, wanted: Wanted) {
     let ticket = world.feeds.subscribe(wanted, ()).unwrap();
     world.feeds.begin(ticket.number(), 0, Vec::new());
     world.feeds.initialized(ticket.number());
+}
+
+#[test]
+fn a_rollback_at_the_timestamp_of_a_commit_does_not_repeat_the_commit() {
+    let mut world = World::new();
+    start(&mut world, everything(1));
+    world.feeds.take_told();
+    let rows_of_next_write = |world: &mut World| {
+        let Some(Input::Event(event)) = world.storage.inputs.lock().unwrap().pop_front() else { panic!("no write") };
+        world.feeds.on_event(&event);
+        let rows = |told: Told| if let News::Rows { rows, .. } = told.news { rows } else { Vec::new() };
+        world.feeds.take_told().into_iter().flat_map(rows).collect::<Vec<_>>()
+    };
+    world.step(Step::OnePhase { key: 0, is_long: false });
+    let [commit] = &rows_of_next_write(&mut world)[..] else { panic!("expected one row") };
+    let keys = vec![commit.key.clone()];
+    world.run(BatchRollbackRequest { start_version: commit.commit_ts, keys, ..Default::default() });
+    assert_eq!(rows_of_next_write(&mut world), []);
 }
 
 #[test]

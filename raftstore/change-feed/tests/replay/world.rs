@@ -149,7 +149,7 @@ impl World {
         self.clock.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn run<C: AnyCommand>(&self, command: C) -> C::Response {
+    pub fn run<C: AnyCommand>(&self, command: C) -> C::Response {
         block_on(self.store.run(&Context::default(), command, &Unlimited))
     }
 
