@@ -322,7 +322,7 @@ chaos: setup-cluster+chaos ## run real processes under load and faults, check th
 	@exec bash scripts/chaos.sh
 
 .PHONY: mutants
-mutants: setup-rocksdb ## inject known bugs into a copy of the tree, one at a time, and check that the tests detect each (OF=test-raft BUGS="name ..." QUICK=1)
+mutants: setup-rocksdb ## compile the known bugs into a copy of the tree, and check that the tests detect each (OF=test-raft BUGS="name ..."; QUICK=0 runs all of a bug's checks)
 	@$(xtask) make mutants
 
 .PHONY: check-blanks

@@ -103,12 +103,21 @@ pub enum Error {
     /// git could not be run.
     #[error("git: {0}")]
     Git(String),
-    /// Bugs were not noticed, or not by the rules that their patches name.
+    /// Bugs were not noticed, or not by the invariants that they list.
     #[error("not detected, or not by the expected invariant:\n  {}", names.join("\n  "))]
     BugsSurvived {
         /// Which.
         names: Vec<String>,
     },
+}
+
+impl Error {
+    /// Prints the compiler's errors, if a silenced runner has kept any.
+    pub fn print_diagnostics(&self) {
+        if let Self::DoesNotCompile { errors } = self {
+            eprint!("{errors}");
+        }
+    }
 }
 
 /// The result of a command.

@@ -6,6 +6,8 @@
 // Without the instructors' commands, parts of the shared modules are unused.
 #![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
 
+#[cfg(feature = "guided")]
+pub mod bugs;
 mod design;
 pub mod error;
 mod grade;

@@ -36,7 +36,7 @@ fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'stati
         ),
         "test-all" if is_set("LIST") => ("test-all --list".into(), ""),
         "test-all" => ("test-all $PARTS...".into(), ""),
-        "mutants" => ("mutants --of=$OF --quick?QUICK $BUGS...".into(), ""),
+        "mutants" => ("mutants --of=$OF --all-checks?QUICK=0 $BUGS...".into(), ""),
         "check-blanks" => ("check-blanks $PROJECTS... --earlier=$EARLIER".into(), ""),
         "check-plain" => ("check-plain $PROJECTS... --mistakes?MISTAKES --quick?QUICK".into(), ""),
         "check-design" => ("check-design $PROJECTS... --quick?QUICK --only=$ONLY".into(), ""),

@@ -194,7 +194,15 @@ pub fn names_in(listed: &[u8]) -> Vec<String> {
 /// Makes `directory` a copy of the tree. Unchanged files keep their times, so cargo does not rebuild them.
 #[cfg(feature = "full")]
 pub fn copy(directory: &Path) -> Result<()> {
-    crate::snapshot::Snapshot::of_tree()?.write(directory)
+    copy_with(directory, crate::bugs::Texts::new())
+}
+
+/// The same, with these files in place of the tree's.
+#[cfg(feature = "full")]
+pub fn copy_with(directory: &Path, changed: crate::bugs::Texts) -> Result<()> {
+    let mut files = crate::snapshot::Snapshot::of_tree()?;
+    files.texts.extend(changed);
+    files.write(directory)
 }
 
 /// Makes `directory` hold exactly these files. Unchanged files keep their times, so cargo does not rebuild them.

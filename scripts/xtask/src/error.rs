@@ -68,14 +68,6 @@ pub enum Error {
         /// Each with its page.
         wrong: Vec<String>,
     },
-    /// A patch with a bug in it is of no use.
-    #[error("{}: {reason}", path.display())]
-    Patch {
-        /// The patch.
-        path: PathBuf,
-        /// Why.
-        reason: String,
-    },
     /// There is no such bug.
     #[error("unknown bug `{name}`; valid bugs: {}", known.join(", "))]
     UnknownBug {

@@ -52,15 +52,18 @@ pub enum Command {
     /// Check that the documentation is wrapped at 120 columns and within its word limits.
     #[cfg(feature = "upkeep")]
     Prose,
-    /// Inject known bugs into a copy of the tree, one at a time, and check that the tests detect each.
+    /// Compile the known bugs into a copy of the tree, and check that the tests detect each.
     Mutants {
-        /// The bugs to inject, without `.patch` (default: all).
+        /// The bugs to run (default: all).
         names: Vec<String>,
-        /// Inject only the bugs of this crate, such as test-raftstore.
+        /// Run only the bugs of this crate, such as test-raftstore.
         #[arg(long, value_name = "CRATE")]
         of: Option<String>,
-        /// Skip a bug's remaining tests once it is detected.
+        /// Also run a bug's remaining checks after one has detected it.
         #[arg(long)]
+        all_checks: bool,
+        /// Skip them, which is the default.
+        #[arg(long, hide = true, conflicts_with = "all_checks")]
         quick: bool,
     },
 }
@@ -85,6 +88,6 @@ pub fn run(command: Command) -> Result<()> {
         Command::Pages { check } => pages::generate(check),
         #[cfg(feature = "upkeep")]
         Command::Prose => prose::check(),
-        Command::Mutants { names, of, quick } => mutants::run(&names, of.as_deref(), quick),
+        Command::Mutants { names, of, all_checks, quick: _ } => mutants::run(&names, of.as_deref(), all_checks),
     }
 }

@@ -1,6 +1,6 @@
 //! The hunts: each has a bug as edits of the given code, three hints and an explanation.
 //!
-//! The repository lists them in `lab/hunts.toml`, and takes the edits from the patches of `make mutants`. A handout has
+//! The repository lists them in `lab/hunts.toml`, and takes the edits from the bugs of `make mutants`. A handout has
 //! them compressed, so that a search for a function's name does not spoil one.
 //!
 //! Invariant: an edit's text is outside all exercises, so it fits every solution and reveals none.
@@ -10,6 +10,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    bugs::Edit,
     error::{Error, Result},
     grade::{given::Texts, submission::decode},
     labs::{Labs, Project, is_in_group},
@@ -37,7 +38,7 @@ pub struct Group {
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hunt {
-    /// The name of its patch.
+    /// Its name in `tests/mutants`.
     pub bug: String,
     pub hints: Vec<String>,
     pub explanation: String,
@@ -45,14 +46,6 @@ pub struct Hunt {
     pub incident: Option<String>,
     #[serde(default)]
     pub edits: Vec<Edit>,
-}
-
-/// Replaces whole lines that occur once in a file.
-#[derive(Clone, Deserialize, Serialize)]
-pub struct Edit {
-    pub file: String,
-    pub old: String,
-    pub new: String,
 }
 
 impl Group {
@@ -70,18 +63,22 @@ impl Group {
 impl Hunt {
     /// The files that the bug changes in the tree at `root`, or `None` if their given code differs.
     pub fn planted(&self, root: &Path) -> Result<Option<Texts>> {
+        self.planted_in(|file| Ok(decode(&tree::read_if_present(&root.join(file))?.unwrap_or_default())))
+    }
+
+    /// The same for the files that `read` returns.
+    pub fn planted_in(&self, read: impl Fn(&str) -> Result<String>) -> Result<Option<Texts>> {
         let mut files = Texts::new();
-        for Edit { file, old, new } in &self.edits {
-            let original = decode(&tree::read_if_present(&root.join(file))?.unwrap_or_default());
-            let text = files.entry(file.clone()).or_insert(original.replace("\r\n", "\n"));
+        for Edit { file, right, wrong } in &self.edits {
+            let text = files.entry(file.clone()).or_insert(read(file)?.replace("\r\n", "\n"));
             let exercises = regions_in(text);
             let is_given = |at: &usize| {
                 let first = text[..*at].matches('\n').count();
-                exercises.iter().all(|it| it.end < first || it.begin >= first + old.lines().count())
+                exercises.iter().all(|it| it.end < first || it.begin >= first + right.lines().count())
             };
-            let places = Vec::from_iter(text.match_indices(old).map(|(at, _)| at).filter(is_given));
+            let places = Vec::from_iter(text.match_indices(right).map(|(at, _)| at).filter(is_given));
             let [at] = places[..] else { return Ok(None) };
-            text.replace_range(at..at + old.len(), new);
+            text.replace_range(at..at + right.len(), wrong);
         }
         Ok(Some(files))
     }

@@ -15,7 +15,7 @@ use crate::{
 /// Copies the sources with their times, so that cargo reuses the build, and writes `planted` over them.
 pub fn sources(root: &Path, names: &[String], out: &Path, planted: &Texts) -> Result<()> {
     let reveals = |name: &str| {
-        [given::FILE, catalogue::PACK, "lab/hunts.toml", ".git"].contains(&name) || name.ends_with(".patch")
+        [given::FILE, catalogue::PACK, "lab/hunts.toml", ".git"].contains(&name) || name.starts_with("tests/mutants/")
     };
     let (now, directory) = (SystemTime::now(), |name: &str| name.split('/').next().map(str::to_owned));
     for name in names.iter().filter(|name| !reveals(name)) {

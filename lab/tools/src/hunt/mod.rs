@@ -29,7 +29,7 @@ use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project, is_in_group},
     release::quoted,
-    test_project::wrap::wrapped,
+    test_project::{Runner, wrap::wrapped},
     tree,
 };
 
@@ -127,7 +127,7 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
     let planted = group.hunt[0].planted(root)?.ok_or(Error::Usage(edited))?;
 
     eprintln!("checking that your solution passes {} seeds without the bug", group.seeds);
-    let own = Workload::build(&group, root, &tree::target())?.failures(|_| true)?.into_iter().next();
+    let own = Workload::build(&group, Runner::here())?.failures(|_| true)?.into_iter().next();
     if own.as_ref().is_some_and(|it| it.report.contains("not yet implemented")) {
         let needed = format!("a hunt needs project {} and those that it builds on", group.project);
         return Err(Error::Usage(format!("{needed}, but an exercise is not written; see `make progress`")));
@@ -148,7 +148,8 @@ fn start(project: &str, seed: u64, has_hints: bool, out: &Path) -> Result<()> {
         group.cargo.extend(["raftstore", "test-raftstore"].map(level));
     }
     copy::touch_changed(&copy)?;
-    if own.is_none() && Workload::build(&group, &copy, &copy.join("target"))?.failures(|_| true)?.is_empty() {
+    let runner = Runner::of_copy(&copy, &copy.join("target"));
+    if own.is_none() && Workload::build(&group, runner)?.failures(|_| true)?.is_empty() {
         tree::remove(&copy)?;
         return Err(Error::Usage("this bug does no harm with your solution; choose another SEED".to_owned()));
     }
@@ -179,7 +180,7 @@ fn test(seed: Option<u64>, shrinks: bool, only: Option<String>) -> Result<()> {
     }
     copy::touch_changed(root)?;
     // Never a shared target directory: cargo would take the bug's build for the student's own.
-    let workload = Workload::build(&group, root, &root.join("target"))?;
+    let workload = Workload::build(&group, Runner::of_copy(root, &root.join("target")))?;
     if let Some(seed) = seed {
         let workload = only.map_or(workload.clone(), |only| workload.with("HUNT_ONLY", only));
         if !workload.replay(seed, shrinks)? {

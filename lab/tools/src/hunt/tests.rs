@@ -2,11 +2,8 @@
 
 use std::{fs, os::unix::fs::MetadataExt, time::UNIX_EPOCH};
 
-use super::{
-    catalogue::{Edit, Hunt},
-    *,
-};
-use crate::handout::partial;
+use super::{catalogue::Hunt, *};
+use crate::{bugs::Edit, handout::partial};
 
 #[test]
 fn every_project_has_three_hunts_with_three_hints_that_fit_its_given_code() {
@@ -25,7 +22,7 @@ fn every_project_has_three_hunts_with_three_hints_that_fit_its_given_code() {
 
 #[test]
 fn a_bug_is_planted_only_outside_exercises_whatever_the_line_endings() {
-    let edits = vec![Edit { file: "a.rs".into(), old: "right\n".into(), new: "wrong\n".into() }];
+    let edits = vec![Edit { file: "a.rs".into(), right: "right\n".into(), wrong: "wrong\n".into() }];
     let hunt = Hunt { bug: String::new(), hints: Vec::new(), explanation: String::new(), incident: None, edits };
     let planted = |text: &str| {
         let root = tempfile::tempdir().unwrap();
@@ -54,7 +51,8 @@ fn a_handout_offers_the_hunts_of_its_finished_projects() {
 #[test]
 fn a_copy_does_not_point_at_the_bug_and_shares_no_file_that_cargo_rewrites() {
     let (root, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let names = ["a/bug.rs", "a/other.rs", "b/lib.rs", "lab/given.pack", catalogue::PACK].map(str::to_owned);
+    let names = ["a/bug.rs", "a/other.rs", "b/lib.rs", "lab/given.pack", "tests/mutants/a.toml", catalogue::PACK]
+        .map(str::to_owned);
     let built = ["t/deps/a.rlib", "t/deps/a.rmeta", "t/deps/a.d", "t/.fingerprint/a/lib-a"];
     for file in names.iter().map(String::as_str).chain(built).map(|name| root.path().join(name)) {
         tree::write(&file, "old").unwrap();
@@ -64,7 +62,8 @@ fn a_copy_does_not_point_at_the_bug_and_shares_no_file_that_cargo_rewrites() {
     copy::build(&root.path().join("t"), &out.path().join("t")).unwrap();
     let metadata = |name: &str| fs::metadata(out.path().join(name)).unwrap();
     let [bug, other, unchanged] = [0, 1, 2].map(|at| metadata(&names[at]).modified().unwrap());
-    assert!(bug == other && bug > unchanged && unchanged == UNIX_EPOCH && !out.path().join("lab").exists());
+    assert!(bug == other && bug > unchanged && unchanged == UNIX_EPOCH);
+    assert!(!out.path().join("lab").exists() && !out.path().join("tests").exists());
     assert_eq!(built.map(metadata).map(|it| (it.nlink(), it.mtime())), [(2, 0), (2, 0), (1, 0), (1, 0)]);
 
     copy::touch_changed(out.path()).unwrap();

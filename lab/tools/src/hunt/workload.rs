@@ -12,7 +12,7 @@
 //!
 //! Its report starts with `FAIL hunt`, and its further lines are indented.
 
-use std::{path::Path, thread, time::Duration};
+use std::{thread, time::Duration};
 
 use super::catalogue::Group;
 use crate::{
@@ -40,13 +40,10 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Compiles it in the tree at `root`. Warnings are dropped, because one could point at the bug.
-    pub fn build(group: &Group, root: &Path, target: &Path) -> Result<Self> {
-        let built = Runner::of_copy(root, target).silenced().build(&group.cargo);
-        if let Err(Error::DoesNotCompile { errors }) = &built {
-            eprint!("{errors}");
-        }
-        for mut program in built? {
+    /// Compiles it in the runner's tree. Warnings are dropped, because one could point at the bug.
+    pub fn build(group: &Group, runner: Runner) -> Result<Self> {
+        let target = runner.target().to_owned();
+        for mut program in runner.silenced().build(&group.cargo).inspect_err(Error::print_diagnostics)? {
             if let Some(path) = program.list(&[])?.into_iter().find(|path| path.ends_with(TEST)) {
                 program.guard.memory = Some(guard::MEMORY);
                 let workload = Self { program, path, seeds: group.seeds };

@@ -1,47 +1,73 @@
 //! `make check-blanks`: each project can be worked on with the earlier ones from the solution.
 //!
-//! Each project's pieces are taken out of a copy of the tree in turn. The copy must compile. Every graded test of the project must fail
-//! by a message that names a missing piece, or it would be passed by whoever writes nothing; and every graded test of an earlier project
-//! must pass, or students would meet a piece before its time.
+//! The stubs must compile. Every graded test of a project must fail on one of that project's stubs, or it would give
+//! points for nothing. It must pass on the stubs of all later projects, or students would need an exercise too early.
+//!
+//! All tests run on one build, in which a variable selects the stubs. It needs nothing of `lab/plain`, so an instructor
+//! who has moved the markers can use it.
 
 use std::collections::BTreeSet;
 
 use super::{Markers, Region, blank, tag_of};
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, at},
     labs::{Labs, Project},
+    plain::{self, switches},
     snapshot::Snapshot,
-    test_project::{Run, Runner, graded},
+    test_project::{Run, Runner, find, run_tests},
     tree,
 };
 
-/// Checks the projects with these ids, all if there are none. Of the earlier projects the tests of those in `earlier` are run, all if that
-/// is not given.
+/// What a stub's panic says before the tag and the name of its exercise.
+const STUB: &str = "not yet implemented: ";
+
+/// Checks the projects with these ids, or all. Of the projects before them, it runs those in `earlier`, or all.
 pub fn run(ids: &[String], earlier: Option<&[String]>) -> Result<()> {
     let labs = Labs::load()?;
     for id in ids.iter().chain(earlier.unwrap_or_default()) {
         labs.project(id)?;
     }
-    let markers = Markers::load(&labs)?;
-    let folder = tree::Scratch::claim("blanks")?;
-    let copy = folder.join("tree");
-    tree::remove(&copy)?;
-    let runner = Runner::of_copy(&copy, &folder.join("build"));
+    let is_chosen = |project: &&Project| is_meant((!ids.is_empty()).then_some(ids), project);
+    let (markers, scratch) = (Markers::load(&labs)?, tree::Scratch::claim("blanks")?);
+    let runner = Runner::in_scratch(&scratch)?;
+    compile_stubs(&runner, &markers, &Vec::from_iter(labs.projects.iter().filter(is_chosen)))?;
+    let reference = plain::reference(&markers);
+    switches::write(&runner, &markers, [&reference; 2], &[])?;
+    let run_without = |project: &Project, blank: &[&Project]| {
+        let (variable, stubs) = switches::stubs(markers.regions().filter(|region| is_in(blank, region)));
+        run_tests(switches::set(find(&runner, project)?.iter(), &[(variable, &stubs)], true), project.limit())
+    };
     let mut wrong = Vec::new();
     for (position, project) in labs.projects.iter().enumerate() {
-        if !is_meant((!ids.is_empty()).then_some(ids), project) {
-            continue;
+        let later = Vec::from_iter(labs.projects[position + 1..].iter().filter(is_chosen));
+        if is_chosen(&project) {
+            println!("project {}, with stubs for its exercises", project.id);
+            wrong.extend(missing_pieces_show(&run_without(project, &[project])?, project));
         }
-        let stub = |file: &_, region: &Region| (region.tag == tag_of(project)).then(|| blank::todo(file, region));
-        Snapshot::of_tree()?.filled(&markers, |_| "", stub).write(&copy)?;
-        let count = markers.regions().filter(|region| region.tag == tag_of(project)).count();
-        println!("project {}, with its {count} exercises replaced by stubs", project.id);
-        wrong.extend(missing_pieces_show(&runner, project)?);
-        for earlier in labs.projects[..position].iter().filter(|other| is_meant(earlier, other)) {
-            wrong.extend(nothing_else_is_missing(&runner, project, earlier)?);
+        if !later.is_empty() && is_meant(earlier, project) {
+            let names = Vec::from_iter(later.iter().map(|it| it.id.as_str())).join(", ");
+            println!("project {}, with stubs for the exercises of {names}", project.id);
+            wrong.extend(nothing_later_is_needed(&run_without(project, &later)?));
         }
     }
     if wrong.is_empty() { Ok(()) } else { Err(Error::Blanks { wrong }) }
+}
+
+/// Type-checks real stubs. Beside a solution, one compiles even if only the solution lets the compiler infer a type.
+fn compile_stubs(runner: &Runner, markers: &Markers, projects: &[&Project]) -> Result<()> {
+    let stub = |file: &_, region: &Region| is_in(projects, region).then(|| blank::todo(file, region));
+    Snapshot::of_tree()?.filled(markers, |_| "", stub).write(runner.folder())?;
+    let stages = projects.iter().flat_map(|project| project.stages(false));
+    for arguments in BTreeSet::from_iter(stages.map(|stage| stage.cargo)) {
+        if !runner.cargo()?.args(["check", "--quiet"]).args(arguments).status().map_err(at("cargo"))?.success() {
+            return Err(Error::DoesNotCompile { errors: String::new() });
+        }
+    }
+    Ok(())
+}
+
+fn is_in(projects: &[&Project], region: &Region) -> bool {
+    projects.iter().any(|project| tag_of(project) == region.tag)
 }
 
 fn is_meant(named: Option<&[String]>, project: &Project) -> bool {
@@ -49,17 +75,16 @@ fn is_meant(named: Option<&[String]>, project: &Project) -> bool {
 }
 
 /// What is wrong with the project's own tests.
-fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>> {
-    let run = graded(runner, project, project.limit())?;
-    let named = format!("not yet implemented: {}: ", tag_of(project));
+fn missing_pieces_show(run: &Run, project: &Project) -> Vec<String> {
+    let named = format!("{STUB}{}: ", tag_of(project));
     let (mut pieces, mut wrong) = (BTreeSet::new(), Vec::new());
     for path in run.paths() {
         if run.passed(path) {
-            wrong.push(complain(&run, path, &format!("passes without the exercises of project {}", project.id)));
+            wrong.push(complain(run, path, &format!("passes without the exercises of project {}", project.id)));
         } else if let Some((_, piece)) = run.output_of(path).split_once(&named) {
             pieces.extend(piece.split_whitespace().next().map(str::to_owned));
         } else {
-            wrong.push(complain(&run, path, &format!("fails without naming an exercise of project {}", project.id)));
+            wrong.push(complain(run, path, &format!("fails without naming an exercise of project {}", project.id)));
         }
     }
     println!(
@@ -67,22 +92,18 @@ fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>
         run.paths().count(),
         pieces.into_iter().collect::<Vec<_>>().join(", ")
     );
-    Ok(wrong)
+    wrong
 }
 
-/// What is wrong with the tests of an earlier project.
-fn nothing_else_is_missing(runner: &Runner, project: &Project, earlier: &Project) -> Result<Vec<String>> {
-    let run = graded(runner, earlier, earlier.limit())?;
-    let failed = run.paths().filter(|path| !run.passed(path));
-    let why = format!("fails without the exercises of the later project {}", project.id);
-    let wrong: Vec<String> = failed.map(|path| complain(&run, path, &why)).collect();
-    println!(
-        "    {} of {} tests of project {} pass",
-        run.paths().count() - wrong.len(),
-        run.paths().count(),
-        earlier.id
-    );
-    Ok(wrong)
+/// What is wrong with the tests of a project whose successors are stubs.
+fn nothing_later_is_needed(run: &Run) -> Vec<String> {
+    let complain_of = |path: &str| {
+        let stub = run.output_of(path).split_once(STUB).and_then(|(_, rest)| rest.lines().next());
+        complain(run, path, &stub.map_or("fails".to_owned(), |stub| format!("needs the later exercise {stub}")))
+    };
+    let wrong = Vec::from_iter(run.paths().filter(|path| !run.passed(path)).map(complain_of));
+    println!("    {} of {} tests pass", run.paths().count() - wrong.len(), run.paths().count());
+    wrong
 }
 
 /// Says what is wrong with a test, and shows the beginning of what it printed.

@@ -1,9 +1,6 @@
 //! Compiles a copy of the tree with all mutants in it, and drops the mutants that the compiler rejects.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
@@ -18,15 +15,13 @@ use crate::{
     error::{Error, Result},
     snapshot::Snapshot,
     test_project::{Program, Runner},
-    tree,
 };
 
 /// The mutated copy of the tree.
 pub struct Workspace<'a> {
     sources: &'a [Source],
     cases: &'a [Case],
-    tree: PathBuf,
-    target: PathBuf,
+    runner: Runner,
     /// Mutants that are compiled as copies of their function, because an error in it could not be attributed.
     isolated: BTreeSet<usize>,
 }
@@ -69,10 +64,9 @@ impl Diagnostic {
 }
 
 impl<'a> Workspace<'a> {
-    /// A workspace in `directory`. Nothing is written before the first build.
-    pub fn new(directory: &Path, sources: &'a [Source], cases: &'a [Case]) -> Self {
-        let (tree, target) = (directory.join("tree"), directory.join("build"));
-        Self { sources, cases, tree, target, isolated: BTreeSet::new() }
+    /// A workspace in the runner's tree. Nothing is written before the first build.
+    pub fn new(runner: Runner, sources: &'a [Source], cases: &'a [Case]) -> Self {
+        Self { sources, cases, runner, isolated: BTreeSet::new() }
     }
 
     /// Compiles the test programs that these arguments of `cargo test` select.
@@ -84,7 +78,7 @@ impl<'a> Workspace<'a> {
             let schemata = self.write(verdicts)?;
             let errors = self.compile(arguments)?;
             if errors.is_empty() {
-                return Runner::of_copy(&self.tree, &self.target).build(arguments);
+                return self.runner.build(arguments);
             }
             let (rejected, suspects) = blame(&errors, &schemata);
             if rejected.is_empty() && suspects.is_subset(&self.isolated) {
@@ -114,14 +108,13 @@ impl<'a> Workspace<'a> {
         }
         let mut files = Snapshot::of_tree()?;
         files.texts.extend(schemata.iter().map(|(name, schema)| (name.to_string(), schema.text.clone())));
-        files.write(&self.tree)?;
+        files.write(self.runner.folder())?;
         Ok(schemata)
     }
 
     /// Runs cargo, and returns the compiler's errors.
     fn compile(&self, arguments: &[String]) -> Result<Vec<Diagnostic>> {
-        let mut cargo = tree::cargo();
-        cargo.current_dir(&self.tree).env("CARGO_TARGET_DIR", &self.target);
+        let mut cargo = self.runner.cargo()?;
         cargo.arg("test").args(arguments).args(["--quiet", "--no-run", "--message-format", "json"]);
         let output = cargo.output().map_err(|error| Error::Cargo(error.to_string()))?;
         let stdout = String::from_utf8_lossy(&output.stdout);

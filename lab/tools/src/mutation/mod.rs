@@ -47,6 +47,7 @@ use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
     markers::tag_of,
+    test_project::Runner,
     tree,
 };
 
@@ -129,7 +130,7 @@ pub fn check(options: &Options) -> Result<()> {
             verdicts.forget(case);
         }
     }
-    let workspace = Workspace::new(&directory, &sources, &cases);
+    let workspace = Workspace::new(Runner::in_scratch(&directory)?, &sources, &cases);
     let mut campaign = Campaign { labs: &labs, options, workspace, verdicts, scratch: &scratch };
     let (mut rows, mut problems) = (Vec::new(), Vec::new());
     for (project, listed) in projects.into_iter().zip(lists) {

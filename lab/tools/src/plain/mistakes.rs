@@ -5,15 +5,17 @@
 //!
 //! Invariant: each clause of each contract has a mistake that the exercise's own project detects.
 
-use std::{collections::BTreeMap, env, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env,
+    path::Path,
+};
 
 use serde::Deserialize;
 
-use super::{
-    FOLDER, Pieces, page,
-    switches::{self, MISTAKE},
-};
+use super::{FOLDER, Pieces, page, switches};
 use crate::{
+    bugs::{self, Bug, Texts, switch::MISTAKE},
     error::{Error, Result},
     labs::{Project, Test},
     markers::{Markers, tag_of},
@@ -27,20 +29,10 @@ const SEEDS: &str = "0..2";
 /// All mistakes, by the project whose graded tests must detect them.
 pub struct Mistakes(BTreeMap<String, Vec<Mistake>>);
 
+/// What must detect a mistake.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Listed {
-    mistake: Vec<Mistake>,
-}
-
-/// One edit of a correct exercise.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Mistake {
-    /// What goes wrong. It is also the mistake's name.
-    pub what: String,
-    /// The exercise's tag and name. It may belong to an earlier project.
-    piece: String,
+pub struct Expected {
     /// The clause of the exercise's contract that it violates, counted from 1. Semicolons separate clauses.
     clause: Option<usize>,
     /// The unit test that detects it.
@@ -48,48 +40,56 @@ pub struct Mistake {
     /// Whether it is an edit of the tree's solution instead of the second.
     #[serde(default)]
     reference: bool,
-    /// Text that occurs once in the exercise.
-    right: String,
-    /// Its replacement.
-    wrong: String,
-    /// The edited exercise.
-    #[serde(skip)]
-    pub code: String,
+}
+
+/// An edit of a correct exercise, which may belong to an earlier project.
+pub struct Mistake {
+    pub bug: Bug<Expected>,
+    /// The exercises that it changes.
+    pub edited: Pieces,
 }
 
 impl Mistake {
     /// The key of its exercise.
-    pub fn key(&self) -> (String, String) {
-        let (tag, name) = self.piece.split_once(' ').unwrap_or_default();
-        (tag.to_owned(), name.to_owned())
+    fn key(&self) -> (String, String) {
+        key_of(&self.bug.edits[0].file)
     }
 
     fn run<'a>(&self, project: &Project, tests: impl Iterator<Item = &'a (Program, String)>) -> Result<Run> {
         let seeds = env::var("SEEDS").unwrap_or_else(|_| SEEDS.to_owned());
-        run_tests(switches::set(tests, &[(MISTAKE, &self.what), ("SEEDS", &seeds)], self.reference), project.limit())
+        let variables = [(MISTAKE, self.bug.name.as_str()), ("SEEDS", &seeds)];
+        run_tests(switches::set(tests, &variables, self.bug.expected.reference), project.limit())
     }
+}
+
+/// The key of an exercise that is written as `2B peer::persist`.
+fn key_of(piece: &str) -> (String, String) {
+    let (tag, name) = piece.split_once(' ').unwrap_or_default();
+    (tag.to_owned(), name.to_owned())
 }
 
 impl Mistakes {
     /// Reads them. Each must fit an exercise of its solution.
     pub fn load(reference: &Pieces, second: &Pieces) -> Result<Self> {
-        let (mut all, mut problems, mut names) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let (mut all, mut problems, mut names) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+        let [reference, second] = [reference, second]
+            .map(|it| Texts::from_iter(it.iter().map(|((tag, name), code)| (format!("{tag} {name}"), code.clone()))));
         let directory = format!("{FOLDER}mistakes/");
-        for name in tree::files()?.into_iter().filter(|name| name.starts_with(&directory)) {
-            let mut listed: Listed = tree::read_toml(&name)?;
-            for mistake in &mut listed.mistake {
-                let solution = if mistake.reference { reference } else { second };
-                let code = solution.get(&mistake.key()).map_or("", String::as_str);
-                let (Mistake { what, piece, right, .. }, count) = (&*mistake, code.matches(&mistake.right).count());
-                if count != 1 {
-                    problems.push(format!("{name}: exercise {piece} must contain `{right}` once, not {count} times"));
+        for file in tree::files()?.into_iter().filter(|name| name.starts_with(&directory)) {
+            let mut mistakes = Vec::new();
+            for bug in bugs::load::<Expected>(&file, "mistake")? {
+                if !names.insert(bug.name.clone()) {
+                    problems.push(format!("{file}: another project has a mistake called `{}`", bug.name));
                 }
-                problems.extend(names.contains(what).then(|| format!("{name}: two mistakes are called `{what}`")));
-                names.push(what.clone());
-                mistake.code = code.replace(right, &mistake.wrong);
+                match bug.apply(if bug.expected.reference { &reference } else { &second }) {
+                    Ok(edited) => {
+                        let edited = edited.into_iter().map(|(piece, code)| (key_of(&piece), code)).collect();
+                        mistakes.push(Mistake { bug, edited });
+                    }
+                    Err(error) => problems.push(format!("{file}: {error}")),
+                }
             }
-            let id = Path::new(&name).file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            all.insert(id, listed.mistake);
+            all.insert(Path::new(&file).file_stem().unwrap_or_default().to_string_lossy().into_owned(), mistakes);
         }
         if problems.is_empty() { Ok(Self(all)) } else { Err(Error::Markers { problems }) }
     }
@@ -106,8 +106,8 @@ impl Mistakes {
     /// The second solution with the first mistake that each project has in one of its own exercises.
     pub fn one_per_project(&self, mut second: Pieces) -> Pieces {
         for (id, mistakes) in &self.0 {
-            let first = mistakes.iter().find(|it| it.key().0.eq_ignore_ascii_case(id) && !it.reference);
-            second.extend(first.map(|mistake| (mistake.key(), mistake.code.clone())));
+            let first = mistakes.iter().find(|it| it.key().0.eq_ignore_ascii_case(id) && !it.bug.expected.reference);
+            second.extend(first.into_iter().flat_map(|mistake| mistake.edited.clone()));
         }
         second
     }
@@ -118,7 +118,8 @@ impl Mistakes {
         for exercise in markers.regions() {
             for (number, clause) in (1..).zip(exercise.hint.split(';').map(str::trim)) {
                 let owner = clause.strip_prefix("from project ").and_then(|rest| rest.split(' ').next());
-                let violates = |it: &Mistake| it.key() == super::key(exercise) && it.clause == Some(number);
+                let violates =
+                    |it: &Mistake| it.key() == super::key(exercise) && it.bug.expected.clause == Some(number);
                 if owner.unwrap_or(&exercise.tag) == tag_of(project) && !self.of(project).any(violates) {
                     uncovered.push(format!("no mistake violates clause {number} of {}: {clause}", exercise.name));
                 }
@@ -130,12 +131,12 @@ impl Mistakes {
     /// The mistakes of a project that pass the test that they name, which is among `tests`.
     pub fn undetected_by_their_test(&self, project: &Project, tests: &[(Program, String)]) -> Result<Vec<String>> {
         let mut undetected = Vec::new();
-        for (mistake, name) in self.of(project).filter_map(|it| Some((it, it.test.as_ref()?))) {
+        for (mistake, name) in self.of(project).filter_map(|it| Some((it, it.bug.expected.test.as_ref()?))) {
             let run = mistake.run(project, tests.iter().filter(|(_, path)| name_of(path) == name))?;
             if run.of(name).is_none_or(|outcome| outcome.passed) {
                 let run = mistake.run(project, tests.iter())?;
                 let others = Vec::from_iter(run.paths().filter(|path| !run.passed(path)).map(name_of).take(5));
-                undetected.push(format!("{name} does not detect `{}`; these tests do: {others:?}", mistake.what));
+                undetected.push(format!("{name} does not detect `{}`; these tests do: {others:?}", mistake.bug.what));
             }
         }
         Ok(undetected)
@@ -144,13 +145,13 @@ impl Mistakes {
     /// Runs all `tests` of a project on each typical mistake, and updates the page. Returns the undetected mistakes.
     pub fn tabulate_typical(&self, project: &Project, tests: &[(Program, String)]) -> Result<Vec<String>> {
         let (mut rows, mut undetected) = (Vec::new(), Vec::new());
-        for mistake in self.of(project).filter(|it| it.test.is_none()) {
+        for mistake in self.of(project).filter(|it| it.bug.expected.test.is_none()) {
             match row(mistake, project, &mistake.run(project, tests.iter())?) {
                 Some(row) => {
                     println!("{row}");
                     rows.push(row);
                 }
-                None => undetected.push(format!("no test detects `{}`", mistake.what)),
+                None => undetected.push(format!("no test detects `{}`", mistake.bug.what)),
             }
         }
         page::write(project, &rows).map(|()| undetected)
@@ -166,5 +167,5 @@ fn row(mistake: &Mistake, project: &Project, run: &Run) -> Option<String> {
     let (name, complaint) = &complaints[report::most_telling(&complaints)?];
     let points: u32 = failed.iter().map(|test| test.points).sum();
     let invariant = verdict::rule_of(&complaint.text).map_or_else(String::new, |rule| format!(", with {rule}"));
-    Some(format!("| {} | {points} | `{name}`{invariant} |", mistake.what))
+    Some(format!("| {} | {points} | `{name}`{invariant} |", mistake.bug.what))
 }

@@ -12,7 +12,7 @@
 mod mistakes;
 mod page;
 mod steps;
-mod switches;
+pub mod switches;
 
 use std::{collections::BTreeMap, fs};
 
@@ -21,7 +21,6 @@ use crate::{
     error::{Error, Result, at},
     labs::Labs,
     markers::{FIELDS, Markers, Region, pieces_of},
-    snapshot::Snapshot,
     test_project::{Runner, find, find_in},
     tree,
 };
@@ -38,13 +37,12 @@ pub fn check_mistakes(ids: &[String], is_quick: bool) -> Result<()> {
     let labs = Labs::load()?;
     ids.iter().try_for_each(|id| labs.project(id).map(drop))?;
     let folder = tree::Scratch::claim("plain")?;
-    let (copy, build) = (folder.join("tree"), folder.join("build"));
+    let runner = Runner::in_scratch(&folder)?;
     let markers = Markers::load(&labs)?;
     let (reference, second) = solutions(&markers)?;
     let mistakes = Mistakes::load(&reference, &second)?;
-    let built = switches::pieces(&reference, &second, &mistakes);
-    Snapshot::of_tree()?.filled(&markers, |_| "", |_, region| built.get(&key(region)).cloned()).write(&copy)?;
-    let (runner, mut problems) = (Runner::of_copy(&copy, &build), Vec::new());
+    switches::write(&runner, &markers, [&reference, &second], &Vec::from_iter(mistakes.all()))?;
+    let mut problems = Vec::new();
     for project in labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id)) {
         println!("project {}: {}", project.id, project.title);
         let unit_tests = find_in(&runner, project, &project.stages(false)[0])?;
@@ -58,7 +56,7 @@ pub fn check_mistakes(ids: &[String], is_quick: bool) -> Result<()> {
     if problems.is_empty() {
         return Ok(());
     }
-    let (copy, build) = (copy.display(), build.display());
+    let (copy, build) = (runner.folder().display(), runner.target().display());
     println!("\nto rerun one test: make -C '{copy}' CARGO_TARGET_DIR='{build}' replay-test TEST=... MISTAKE=...");
     Err(Error::Blanks { wrong: problems })
 }
@@ -74,10 +72,14 @@ pub fn key(region: &Region) -> (String, String) {
     (region.tag.clone(), region.name.clone())
 }
 
+/// The tree's solution.
+pub fn reference(markers: &Markers) -> Pieces {
+    markers.files().flat_map(|file| pieces_of(&file.text)).filter(|((tag, _), _)| tag != FIELDS).collect()
+}
+
 /// The tree's solution and the second, each with all exercises.
 fn solutions(markers: &Markers) -> Result<(Pieces, Pieces)> {
-    let reference: Pieces =
-        markers.files().flat_map(|file| pieces_of(&file.text)).filter(|((tag, _), _)| tag != FIELDS).collect();
+    let reference = reference(markers);
     Ok((reference.clone(), reference.into_iter().chain(load(markers)?).collect()))
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::switches::{self, STUBS};
+use super::switches;
 use crate::{
     error::Result,
     labs::{Labs, Project},
@@ -22,9 +22,9 @@ pub fn problems(labs: &Labs, markers: &Markers, project: &Project, tests: &[(Pro
             let stubs = markers
                 .regions()
                 .filter(|it| later.contains(&it.tag) || it.tag == tag_of(project) && unwritten.contains(&it.name));
-            let stubs = Vec::from_iter(stubs.map(|it| format!("{} {}", it.tag, it.name))).join(",");
+            let (variable, stubs) = switches::stubs(stubs);
             let waiting = tests.iter().filter(|(_, path)| !passing.contains(name_of(path)));
-            let run = run_tests(switches::set(waiting, &[(STUBS, &stubs)], is_reference), project.limit())?;
+            let run = run_tests(switches::set(waiting, &[(variable, &stubs)], is_reference), project.limit())?;
             let before = passing.len();
             for (name, outcome) in project.tests.iter().filter_map(|it| Some((it.name.as_str(), run.of(&it.name)?))) {
                 if outcome.passed {

@@ -1,38 +1,44 @@
 //! One build that holds both solutions, every mistake and every stub. Variables select among them when a test runs,
 //! so trying one costs no compilation. Without the variables, the build is the second solution.
 
-use super::{Pieces, mistakes::Mistakes};
-use crate::test_project::Program;
+use super::{Pieces, key, mistakes::Mistake};
+use crate::{
+    bugs::switch::{Version, select, value_of},
+    error::Result,
+    markers::{Markers, Region},
+    snapshot::Snapshot,
+    test_project::{Program, Runner},
+};
 
-/// The `what` of a mistake.
-pub const MISTAKE: &str = "MISTAKE";
 /// If not empty, selects the tree's solution.
-pub const REFERENCE: &str = "REFERENCE";
+const REFERENCE: &str = "REFERENCE";
 /// The exercises that are stubs, as in `2AB log::maybe_append`, separated by commas.
-pub const STUBS: &str = "STUBS";
+const STUBS: &str = "STUBS";
 
-/// Each exercise as a switch between its versions.
-pub fn pieces(reference: &Pieces, second: &Pieces, mistakes: &Mistakes) -> Pieces {
-    let read = |variable: &str| format!("std::env::var({variable:?}).unwrap_or_default()");
+/// Writes the runner's copy of the tree, with each exercise as a switch between its versions.
+pub fn write(
+    runner: &Runner,
+    markers: &Markers,
+    [reference, second]: [&Pieces; 2],
+    mistakes: &[&Mistake],
+) -> Result<()> {
     let switch = |key @ (tag, name): &(String, String)| {
-        let is_stub = format!("{}.split(',').any(|it| it == \"{tag} {name}\")", read(STUBS));
-        let mut versions = vec![(is_stub, format!("todo!(\"{tag}: {name}\")"))];
-        for mistake in mistakes.all().filter(|mistake| mistake.key() == *key) {
-            versions.push((format!("{} == {:?}", read(MISTAKE), mistake.what), mistake.code.clone()));
-        }
+        let is_stub = format!("{}.split(',').any(|it| it == \"{tag} {name}\")", value_of(STUBS));
+        let mut versions = vec![Version { condition: is_stub, code: format!("todo!(\"{tag}: {name}\")") }];
+        versions.extend(mistakes.iter().filter_map(|it| Some(Version::of_bug(&it.bug.name, it.edited.get(key)?))));
         if reference[key] != second[key] {
-            versions.push((format!("!{}.is_empty()", read(REFERENCE)), reference[key].clone()));
+            let condition = format!("!{}.is_empty()", value_of(REFERENCE));
+            versions.push(Version { condition, code: reference[key].clone() });
         }
-        let conditions: String = versions.iter().map(|(condition, _)| format!("{condition}, ")).collect();
-        let arm = |(number, (_, code)): (usize, &(String, String))| format!("Some({number}) => {{\n{code}\n}}\n");
-        let arms: String = versions.iter().enumerate().map(arm).collect();
-        format!(
-            "static VERSION: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();\n\
-             match VERSION.get_or_init(|| [{conditions}].iter().position(|it| *it)) {{\n{arms}_ => {{\n{}\n}}\n}}",
-            second[key]
-        )
+        select(&versions, &second[key])
     };
-    second.keys().map(|key| (key.clone(), switch(key))).collect()
+    let piece = |_: &_, region: &Region| second.contains_key(&key(region)).then(|| switch(&key(region)));
+    Snapshot::of_tree()?.filled(markers, |_| "", piece).write(runner.folder())
+}
+
+/// The variable and the value that make these exercises stubs.
+pub fn stubs<'a>(exercises: impl Iterator<Item = &'a Region>) -> (&'static str, String) {
+    (STUBS, Vec::from_iter(exercises.map(|it| format!("{} {}", it.tag, it.name))).join(","))
 }
 
 /// These tests with these variables, on the tree's solution or on the second.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     io::{BufRead, BufReader, IsTerminal, Read, stderr},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -13,7 +14,7 @@ use serde::Deserialize;
 
 use super::{guard::Guard, progress::Progress};
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, at},
     tree,
 };
 
@@ -22,7 +23,8 @@ pub struct Runner {
     folder: PathBuf,
     target: PathBuf,
     locked_in: bool,
-    shares_target: bool,
+    /// If the tree is a copy that shares this tree's compiled dependencies: a path of `env` that only this copy uses.
+    wrapper: Option<PathBuf>,
     /// Whether the compiler's errors are returned instead of printed.
     is_silent: bool,
     /// The compiler's warnings, if they are kept for a student's terminal.
@@ -108,7 +110,7 @@ impl Runner {
             folder: folder.to_owned(),
             target: target.to_owned(),
             locked_in: false,
-            shares_target: false,
+            wrapper: None,
             is_silent: false,
             warnings: None,
         }
@@ -116,11 +118,22 @@ impl Runner {
 
     /// For a copy that shares this tree's compiled dependencies.
     pub(crate) fn beside(folder: &Path) -> Self {
-        Self { shares_target: true, ..Self::of_copy(folder, &tree::target()) }
+        Self { wrapper: Some("env".into()), ..Self::of_copy(folder, &tree::target()) }
+    }
+
+    /// For the copy `tree` in a scratch directory. It shares this tree's compiled dependencies, but its programs go into
+    /// `build` beside it.
+    #[cfg(feature = "full")]
+    pub fn in_scratch(scratch: &tree::Scratch) -> Result<Self> {
+        let wrapper = scratch.join("env");
+        if !wrapper.exists() {
+            std::os::unix::fs::symlink("/usr/bin/env", &wrapper).map_err(at(&wrapper))?;
+        }
+        Ok(Self { wrapper: Some(wrapper), ..Self::of_copy(&scratch.join("tree"), &scratch.join("build")) })
     }
 
     /// Returns the compiler's errors instead of printing them.
-    pub(crate) fn silenced(self) -> Self {
+    pub fn silenced(self) -> Self {
         Self { is_silent: true, ..self }
     }
 
@@ -135,8 +148,13 @@ impl Runner {
     }
 
     /// The tree.
-    pub(crate) fn folder(&self) -> &Path {
+    pub fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Its target directory.
+    pub fn target(&self) -> &Path {
+        &self.target
     }
 
     /// The same for a submission: its compilation has limits, and its tests run in the sandbox.
@@ -145,21 +163,29 @@ impl Runner {
         Self { locked_in: true, ..self.silenced() }
     }
 
-    fn cargo(&self) -> Result<Command> {
+    /// Cargo, in the tree and with its directories.
+    pub fn cargo(&self) -> Result<Command> {
+        let mut cargo = tree::cargo();
         #[cfg(feature = "full")]
         if self.locked_in {
-            return crate::sandbox::cargo();
+            cargo = crate::sandbox::cargo()?;
         }
-        Ok(tree::cargo())
+        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        // Cargo tells copies of a crate apart only by the paths of their wrappers. This one changes nothing.
+        if let Some(wrapper) = &self.wrapper {
+            cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+        }
+        // Cargo before 1.91 ignores this, and compiles the dependencies again.
+        if self.shares_build_directory() {
+            cargo.env("CARGO_BUILD_BUILD_DIR", tree::target());
+        }
+        Ok(cargo)
     }
 
     /// Compiles the test programs that these arguments of `cargo test` select. Each diagnostic appears once, even if
     /// several targets have it: on stderr, or if the runner is silent, in the error.
     pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
         let mut cargo = self.cargo()?;
-        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
-        // Cargo tells two copies of a crate apart only if one has a wrapper. This one changes nothing.
-        cargo.envs(self.shares_target.then_some(("RUSTC_WORKSPACE_WRAPPER", "env")));
         cargo.arg("test").args(arguments);
         let is_shown = !self.is_silent || self.warnings.is_some();
         let has_colours = is_shown && stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
@@ -190,6 +216,7 @@ impl Runner {
                 }
             }
             if let (Some(file), true) = (message.executable, message.profile.test) {
+                let file = self.beside_own_programs(file)?;
                 let package = message.manifest_path.parent().map(Path::to_owned).unwrap_or_default();
                 let (locked_in, guard) = (self.locked_in, Guard::default());
                 programs.push(Program { name, file, package, locked_in, variables: Vec::new(), flags: &[], guard });
@@ -204,6 +231,23 @@ impl Runner {
         #[cfg(feature = "full")]
         errors.extend(crate::sandbox::why_compilation_ended(status));
         if status.success() { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
+    }
+
+    /// Whether cargo compiles in this tree's target directory, but puts the programs into another.
+    fn shares_build_directory(&self) -> bool {
+        self.wrapper.is_some() && self.target != tree::target()
+    }
+
+    /// Links a test program into the copy's target directory. Tests find the programs that they start by their own path.
+    fn beside_own_programs(&self, test: PathBuf) -> Result<PathBuf> {
+        let is_outside = self.shares_build_directory() && !test.starts_with(&self.target);
+        let Some(name) = test.strip_prefix(tree::target()).ok().filter(|_| is_outside) else { return Ok(test) };
+        let link = self.target.join(name);
+        link.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(&link))?;
+        if link.exists() {
+            fs::remove_file(&link).map_err(at(&link))?;
+        }
+        fs::hard_link(&test, &link).map_err(at(&link)).map(|()| link)
     }
 }
 

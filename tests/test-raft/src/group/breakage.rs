@@ -1,4 +1,4 @@
-//! Promises of a node's owner that can be broken on purpose. Bugs inside the algorithm are patches, in `tests/mutants`.
+//! Promises of a node's owner that can be broken on purpose. Bugs inside the algorithm are in `tests/mutants`.
 
 /// One broken promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,16 +1,20 @@
 //! Runs a project's graded tests on its reference solution, starter, mistakes and alternatives, in a copy of the tree.
 //!
-//! Only the crates that change are rebuilt.
+//! One build has the reference and every variant that can be switched. Each of the others rebuilds what it changes.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     harm::Claim,
     rules::{Classes, Rules},
     trial::Trial,
-    variant::{Crates, Variant, reference},
+    variant::{Crates, Variant, Variants, reference, texts_of, with_files},
 };
 use crate::{
+    bugs::{
+        Texts,
+        switch::{MISTAKE, Switched},
+    },
     design::Solution,
     error::{Error, Result},
     labs::Project,
@@ -24,9 +28,11 @@ type Test = (Program, String);
 /// The test bench of one project.
 pub struct Bench<'a> {
     runner: &'a Runner,
-    copy: &'a Path,
     project: &'a Project,
     reference: Crates,
+    /// The files that each variant changes, by its name.
+    edited: BTreeMap<&'a str, Texts>,
+    switched: Switched,
     classes: Classes,
     /// Whether a mistake runs only the tests that its bounds need.
     quick: bool,
@@ -37,15 +43,24 @@ pub struct Bench<'a> {
 }
 
 impl<'a> Bench<'a> {
-    /// `runner` builds the tree in `copy`.
-    pub fn new(runner: &'a Runner, copy: &'a Path, project: &'a Project, quick: bool) -> Result<Self> {
+    /// `runner` builds a copy of the tree.
+    pub fn new(runner: &'a Runner, project: &'a Project, variants: &'a Variants, quick: bool) -> Result<Self> {
         let (reference, classes) = (reference(project)?, Classes::load(project)?);
-        Ok(Self { runner, copy, project, reference, classes, quick, detectors: BTreeSet::new(), timeouts: Vec::new() })
+        let (correct, all) = (texts_of(&reference), variants.mistakes.iter().chain(&variants.alternatives));
+        let edited = all.map(|it| Ok((it.name.as_str(), it.apply(&correct)?))).collect::<Result<Vec<_>>>()?;
+        let switched = Switched::new(&correct, edited.iter().map(|(name, files)| (*name, files)))?;
+        let (edited, detectors, timeouts) = (edited.into_iter().collect(), BTreeSet::new(), Vec::new());
+        Ok(Self { runner, project, reference, edited, switched, classes, quick, detectors, timeouts })
+    }
+
+    /// Whether a variant needs no build of its own.
+    pub fn is_switched(&self, variant: &Variant) -> bool {
+        self.switched.has(&variant.name)
     }
 
     /// The chosen tests that the reference fails, and the efficiency figures that are not its own.
     pub fn check_reference(&self, is_chosen: impl Fn(&str) -> bool) -> Result<Vec<String>> {
-        let mut tests = self.build(&self.reference)?;
+        let mut tests = self.build_switched("")?;
         tests.retain(|(_, path)| is_chosen(name_of(path)));
         let (run, mut problems) = (run_tests(tests, limit_of(self.project))?, Vec::new());
         for path in run.paths() {
@@ -53,7 +68,9 @@ impl<'a> Bench<'a> {
             problems.extend((!run.passed(path)).then(|| format!("the reference fails {path}:\n{output}")));
             problems.extend(output.lines().filter(|line| is_stale(line)).map(|line| format!("update `{line}`")));
         }
-        println!("the reference passes {} of {} tests", passed(&run).count(), run.paths().count());
+        if run.paths().next().is_some() {
+            println!("the reference passes {} of {} tests", passed(&run).count(), run.paths().count());
+        }
         Ok(problems)
     }
 
@@ -69,7 +86,7 @@ impl<'a> Bench<'a> {
 
     /// The tests that a correct design fails.
     pub fn check_alternative(&self, alternative: &Variant) -> Result<Vec<String>> {
-        let run = run_tests(self.build(&alternative.apply(&self.reference)?)?, limit_of(self.project))?;
+        let run = run_tests(self.build_variant(alternative)?, limit_of(self.project))?;
         println!("    passes {} of {} tests", passed(&run).count(), run.paths().count());
         let failed = run.paths().filter(|path| !run.passed(path));
         Ok(failed.map(|path| format!("REJECTED by {path}:\n{}", complaint::read(run.output_of(path)).text)).collect())
@@ -78,13 +95,14 @@ impl<'a> Bench<'a> {
     /// The tests that should detect a mistake and do not, and where its score does not follow its harm.
     pub fn check_mistake(&mut self, mistake: &Variant) -> Result<Vec<String>> {
         let (rules, mut problems) = (Rules::load(self.project.suffix())?, Vec::new());
-        let mut named = mistake.breaks.iter().map(|rule| rules.test_of(rule)).collect::<Result<BTreeSet<_>>>()?;
+        let mut named =
+            mistake.expected.breaks.iter().map(|rule| rules.test_of(rule)).collect::<Result<BTreeSet<_>>>()?;
         let all = Vec::from_iter(self.project.tests.iter().map(|test| test.name.as_str()));
         if let Some(name) = named.iter().find(|name| !all.contains(name)) {
             return Err(Error::UnknownTest((*name).to_owned()));
         }
-        let claim = Claim { harm: self.classes.harm_of(mistake)?, fails_basic_run: mistake.fails_basic_run };
-        let mut trial = Trial::new(self.project, self.build(&mistake.apply(&self.reference)?)?);
+        let claim = Claim { harm: self.classes.harm_of(mistake)?, fails_basic_run: mistake.expected.fails_basic_run };
+        let mut trial = Trial::new(self.project, self.build_variant(mistake)?);
         if self.quick { trial.run_few(&named, claim) } else { trial.run_all() }?;
         if named.is_empty() {
             named.extend(all.iter().find(|name| trial.failure(name).is_some()));
@@ -120,16 +138,32 @@ impl<'a> Bench<'a> {
         self.detectors.insert(name.to_owned());
     }
 
+    fn build_variant(&self, variant: &Variant) -> Result<Vec<Test>> {
+        match self.is_switched(variant) {
+            true => self.build_switched(&variant.name),
+            false => self.build(&with_files(&self.reference, &self.edited[variant.name.as_str()])),
+        }
+    }
+
+    /// The tests of the switched build, with the variant of this name or with none.
+    fn build_switched(&self, name: &str) -> Result<Vec<Test>> {
+        let built = self.build(&with_files(&self.reference, self.switched.files()));
+        let mut tests = built.map_err(|error| self.switched.blame(error))?;
+        tests.iter_mut().for_each(|(program, _)| program.variables.push((MISTAKE.to_owned(), name.to_owned())));
+        Ok(tests)
+    }
+
     fn build(&self, crates: &Crates) -> Result<Vec<Test>> {
+        let copy = self.runner.folder();
         for (package, solution) in crates {
-            if !Solution::read(self.copy, package).is_ok_and(|present| present == *solution) {
-                solution.write(&self.copy.join(package))?;
+            if !Solution::read(copy, package).is_ok_and(|present| present == *solution) {
+                solution.write(&copy.join(package))?;
             }
         }
-        let mut tests = find(self.runner, self.project)?;
+        let mut tests = find(self.runner, self.project).inspect_err(Error::print_diagnostics)?;
         for (program, _) in &mut tests {
             program.variables.push(("TEST_PROGRAM".to_owned(), program.file.display().to_string()));
-            program.file = self.copy.join("lab/tools/src/design/check/as-graded.sh");
+            program.file = copy.join("lab/tools/src/design/check/as-graded.sh");
         }
         Ok(tests)
     }

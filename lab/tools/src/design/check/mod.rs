@@ -16,7 +16,7 @@ use std::path::Path;
 
 use self::{
     bench::Bench,
-    variant::{Variant, Variants},
+    variant::{Variant, Variants, mentions},
 };
 use super::{Track, handout};
 use crate::{
@@ -67,8 +67,10 @@ fn check_tests(projects: &[Project], only: Option<&str>, quick: bool) -> Result<
     for project in projects {
         let mut variants = Variants::load(project)?;
         if let Some(texts) = only {
-            variants.mistakes.retain(|it| texts.split('|').any(|text| it.mentions(text)));
-            variants.alternatives.retain(|it| texts.split('|').any(|text| text == "alternatives" || it.mentions(text)));
+            variants.mistakes.retain(|it| texts.split('|').any(|text| mentions(it, text)));
+            variants
+                .alternatives
+                .retain(|it| texts.split('|').any(|text| text == "alternatives" || mentions(it, text)));
         }
         if only.is_none() || variants.mistakes.len() + variants.alternatives.len() > 0 {
             chosen.push((project, variants));
@@ -80,12 +82,11 @@ fn check_tests(projects: &[Project], only: Option<&str>, quick: bool) -> Result<
         )));
     }
     let directory = tree::Scratch::claim(SCRATCH)?;
-    let (copy, mut problems) = (directory.join("tree"), Vec::new());
-    let runner = Runner::of_copy(&copy, &directory.join("build"));
+    let (runner, mut problems) = (Runner::in_scratch(&directory)?.silenced(), Vec::new());
     for (project, variants) in chosen {
         println!("\nproject {}: {}\n", project.id, project.title);
-        tree::copy(&copy)?;
-        let found = check_project(Bench::new(&runner, &copy, project, quick)?, &variants, only.is_some())?;
+        tree::copy(runner.folder())?;
+        let found = check_project(Bench::new(&runner, project, &variants, quick)?, &variants, only.is_some())?;
         problems.extend(found.iter().map(|problem| format!("{}: {problem}", project.id)));
     }
     Ok(problems)
@@ -94,16 +95,17 @@ fn check_tests(projects: &[Project], only: Option<&str>, quick: bool) -> Result<
 fn check_project(mut bench: Bench, variants: &Variants, is_narrowed: bool) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     if !is_narrowed {
-        problems.extend(bench.check_reference(|_| true)?);
         problems.extend(bench.check_starter()?);
     }
-    for mistake in &variants.mistakes {
-        println!("{}", mistake.what);
-        problems.extend(report(mistake, bench.check_mistake(mistake))?);
-    }
-    for alternative in &variants.alternatives {
-        println!("alternative: {}", alternative.what);
-        problems.extend(report(alternative, bench.check_alternative(alternative))?);
+    // This also ends the check at once if a switched variant does not compile.
+    problems.extend(bench.check_reference(|_| !is_narrowed)?);
+    let mistakes = variants.mistakes.iter().map(|it| (it, true));
+    let mut all = Vec::from_iter(mistakes.chain(variants.alternatives.iter().map(|it| (it, false))));
+    all.sort_by_key(|(variant, _)| !bench.is_switched(variant));
+    for (variant, is_mistake) in all {
+        println!("{}{}", if is_mistake { "" } else { "alternative: " }, variant.what);
+        let checked = if is_mistake { bench.check_mistake(variant) } else { bench.check_alternative(variant) };
+        problems.extend(report(variant, checked)?);
     }
     // A test that always fails detects nothing.
     if is_narrowed && !bench.detectors.is_empty() {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::{
     spec,
-    variant::{Variant, Variants, reference},
+    variant::{Variant, Variants, reference, texts_of},
 };
 use crate::{
     design::DIRECTORY,
@@ -75,12 +75,12 @@ impl Rules {
             if !tests.contains(&test.as_str()) {
                 gaps.push(format!("{rule} names the unknown test {test}; use one of project.toml"));
             }
-            if !mistakes.iter().any(|mistake| mistake.breaks.contains(rule)) {
+            if !mistakes.iter().any(|mistake| mistake.expected.breaks.contains(rule)) {
                 gaps.push(format!("{rule} has no mistake; add one that `breaks` it to mistakes.toml"));
             }
         }
         for mistake in mistakes {
-            let errors = mistake.breaks.iter().filter_map(|rule| self.test_of(rule).err());
+            let errors = mistake.expected.breaks.iter().filter_map(|rule| self.test_of(rule).err());
             gaps.extend(errors.map(|error| format!("{}: {error}", mistake.what)));
         }
         gaps
@@ -114,9 +114,9 @@ impl Classes {
 
     /// The `harm` of a mistake, or else the worst class of the rules that it breaks.
     pub fn harm_of(&self, mistake: &Variant) -> Result<Class> {
-        let worst = mistake.breaks.iter().flat_map(|rule| self.of(id_of(rule))).min();
+        let worst = mistake.expected.breaks.iter().flat_map(|rule| self.of(id_of(rule))).min();
         let unknown = "it breaks no rule with a class; set `harm` to safety, liveness or none";
-        mistake.harm.or(worst).ok_or_else(|| Error::Usage(unknown.to_owned()))
+        mistake.expected.harm.or(worst).ok_or_else(|| Error::Usage(unknown.to_owned()))
     }
 
     fn of(&self, id: &str) -> Vec<Class> {
@@ -154,7 +154,7 @@ pub fn problems(project: &Project) -> Result<Vec<String>> {
     if specified.is_empty() {
         problems.push("the specification has no rule ids; give each requirement one".to_owned());
     }
-    let (Variants { mistakes, alternatives }, reference) = (Variants::load(project)?, reference(project)?);
+    let (Variants { mistakes, alternatives }, reference) = (Variants::load(project)?, texts_of(&reference(project)?));
     let tests: Vec<&str> = project.tests.iter().map(|test| test.name.as_str()).collect();
     match Rules::load(project.suffix()) {
         Ok(rules) => problems.extend(rules.gaps(&specified, &tests, &mistakes)),
@@ -162,7 +162,7 @@ pub fn problems(project: &Project) -> Result<Vec<String>> {
     }
     problems.extend(Classes::load(project)?.gaps(&specified, &mistakes));
     for variant in mistakes.iter().chain(&alternatives) {
-        problems.extend(variant.apply(&reference).err().map(|error| format!("{}: {error}", variant.what)));
+        problems.extend(variant.apply(&reference).err().map(|error| error.to_string()));
     }
     Ok(problems)
 }

@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::rules;
 use crate::{
+    bugs::{self, Bug, Texts},
     design::{DIRECTORY, Solution},
     error::{Error, Result},
     labs::Project,
@@ -16,18 +17,6 @@ use crate::{
 /// The crates that a project tests, by directory.
 pub type Crates = BTreeMap<String, Solution>;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MistakesFile {
-    mistake: Vec<Variant>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AlternativesFile {
-    alternative: Vec<Variant>,
-}
-
 /// All variants of a project's reference solution.
 #[derive(Default)]
 pub struct Variants {
@@ -36,10 +25,12 @@ pub struct Variants {
 }
 
 /// A mistake or an alternative.
-#[derive(Deserialize)]
+pub type Variant = Bug<Expected>;
+
+/// What the tests must find in a mistake. An alternative has none of it.
+#[derive(Default, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub struct Variant {
-    pub what: String,
+pub struct Expected {
     /// The rules that it violates, each with its phase if it has phases.
     #[serde(default)]
     pub breaks: Vec<String>,
@@ -48,19 +39,6 @@ pub struct Variant {
     /// Whether it breaks a feature even in the basic run of a milestone.
     #[serde(default)]
     pub fails_basic_run: bool,
-    file: String,
-    right: String,
-    wrong: String,
-    #[serde(default)]
-    also: Vec<Edit>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Edit {
-    file: String,
-    right: String,
-    wrong: String,
 }
 
 impl Variants {
@@ -70,12 +48,16 @@ impl Variants {
         let [mistakes, alternatives] =
             ["mistakes", "alternatives"].map(|name| format!("{DIRECTORY}{}/{name}.toml", project.suffix()));
         if rules::apply_to(project) {
-            variants.mistakes = tree::read_toml::<MistakesFile>(&mistakes)?.mistake;
+            variants.mistakes = bugs::load(&mistakes, "mistake")?;
         }
         if tree::root().join(&alternatives).exists() {
-            variants.alternatives = tree::read_toml::<AlternativesFile>(&alternatives)?.alternative;
+            variants.alternatives = bugs::load(&alternatives, "alternative")?;
         }
-        match variants.alternatives.iter().find(|it| !it.breaks.is_empty() || it.harm.is_some() || it.fails_basic_run) {
+        let packages = Vec::from_iter(project.packages());
+        for edit in variants.mistakes.iter_mut().chain(&mut variants.alternatives).flat_map(|it| &mut it.edits) {
+            edit.file = path_of(&packages, &edit.file);
+        }
+        match variants.alternatives.iter().find(|it| it.expected != Expected::default()) {
             Some(it) => Err(Error::Usage(format!(
                 "{alternatives}: {}: only a mistake can have `breaks`, `harm` or `fails_basic_run`",
                 it.what
@@ -85,41 +67,39 @@ impl Variants {
     }
 }
 
-impl Variant {
-    /// Whether its description or one of its rules contains the text.
-    pub fn mentions(&self, text: &str) -> bool {
-        self.what.contains(text) || self.breaks.iter().any(|rule| rule.contains(text))
-    }
+/// Whether the description of a variant or one of its rules contains the text.
+pub fn mentions(variant: &Variant, text: &str) -> bool {
+    variant.what.contains(text) || variant.expected.breaks.iter().any(|rule| rule.contains(text))
+}
 
-    /// The reference solution with its edits, made in order.
-    pub fn apply(&self, reference: &Crates) -> Result<Crates> {
-        let mut crates = reference.clone();
-        let further = self.also.iter().map(|edit| (&edit.file, &edit.right, &edit.wrong));
-        for (file, right, wrong) in [(&self.file, &self.right, &self.wrong)].into_iter().chain(further) {
-            let unknown = || Error::Usage(format!("the reference solution has no file {file}; correct `file`"));
-            let code = code_of(&mut crates, file).ok_or_else(unknown)?;
-            match code.matches(right).count() {
-                1 => *code = code.replace(right, wrong),
-                count => {
-                    return Err(Error::Usage(format!("{file} must contain this once, not {count} times: {right}")));
-                }
-            }
-        }
-        // An edit often leaves something unused.
-        for root in crates.values_mut().filter_map(|solution| solution.0.get_mut("src/lib.rs")) {
-            root.insert_str(0, "#![allow(warnings)] ");
-        }
-        Ok(crates)
+/// The path of a file that an edit calls `src/log.rs` in the only crate, or `raft/src/log.rs` among several.
+fn path_of(packages: &[&String], file: &str) -> String {
+    match (packages, file.split_once('/')) {
+        ([package], _) => format!("{package}/{file}"),
+        (_, Some((layer, file))) => format!("{DIRECTORY}{layer}/solution/{file}"),
+        (_, None) => file.to_owned(),
     }
 }
 
-/// Finds `src/log.rs` in the only crate, or `raft/src/log.rs` among several.
-fn code_of<'a>(crates: &'a mut Crates, file: &str) -> Option<&'a mut String> {
-    if crates.len() == 1 {
-        return crates.values_mut().next()?.0.get_mut(file);
+/// The code of these crates, by its paths in the tree.
+pub fn texts_of(crates: &Crates) -> Texts {
+    let files = crates.iter().flat_map(|(package, solution)| solution.0.iter().map(move |file| (package, file)));
+    files.map(|(package, (file, code))| (format!("{package}/{file}"), code.clone())).collect()
+}
+
+/// The reference solution with these files.
+pub fn with_files(reference: &Crates, changed: &Texts) -> Crates {
+    let mut crates = reference.clone();
+    for (package, solution) in &mut crates {
+        for (file, code) in &mut solution.0 {
+            changed.get(&format!("{package}/{file}")).inspect(|changed| code.clone_from(changed));
+            // An edit often leaves something unused.
+            if file == "src/lib.rs" {
+                code.insert_str(0, "#![allow(warnings)] ");
+            }
+        }
     }
-    let (layer, file) = file.split_once('/')?;
-    crates.get_mut(&format!("{DIRECTORY}{layer}/solution"))?.0.get_mut(file)
+    crates
 }
 
 /// The reference solution of each crate that the project tests.
@@ -133,17 +113,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_edit_changes_one_place_in_the_layer_that_it_names() {
-        let layer =
-            |name| (format!("{DIRECTORY}{name}/solution"), Solution([("src/a.rs".into(), "x y y".into())].into()));
-        let apply = |file: &str, right: &str| {
-            let first = "what = 'w'\nfile = 'raft/src/a.rs'\nright = 'x'\nwrong = '1'";
-            let text = format!("{first}\nalso = [{{ file = '{file}', right = '{right}', wrong = '2' }}]");
-            let crates = toml::from_str::<Variant>(&text).unwrap().apply(&["raft", "txn"].map(layer).into());
-            crates.map(|crates| crates.values().map(|it| it.0["src/a.rs"].clone()).collect::<Vec<_>>())
-        };
-        assert_eq!(apply("txn/src/a.rs", "x").unwrap(), ["1 y y", "2 y y"]);
-        assert!(apply("txn/src/a.rs", "y").unwrap_err().to_string().contains("not 2 times"));
-        assert!(apply("src/a.rs", "x").unwrap_err().to_string().contains("no file src/a.rs"));
+    fn an_edit_names_its_layer_only_among_several() {
+        let layer = |name| (format!("{DIRECTORY}{name}/solution"), Solution([("src/a.rs".into(), "x".into())].into()));
+        let crates = Crates::from(["raft", "txn"].map(layer));
+        let packages = Vec::from_iter(crates.keys());
+        let edited = |path| Vec::from_iter(texts_of(&with_files(&crates, &[(path, "y".into())].into())).into_values());
+        assert_eq!(edited(path_of(&packages, "txn/src/a.rs")), ["x", "y"]);
+        assert_eq!(edited(path_of(&packages[..1], "src/a.rs")), ["y", "x"]);
     }
 }
