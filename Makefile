@@ -15,8 +15,8 @@ unexport TINYKV_SCHEDULER TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
 SEEDS ?= 0..200
 ROUNDS ?= 20
 CASES ?= 20000
-FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: \
-  snapshots:: turnover::
+FAULTS := bank:: crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: \
+  silent_connections:: snapshots:: turnover::
 
 # Not $(abspath), which splits a path at its spaces.
 absolute = $(if $(filter /%,$(firstword $(1))),,$(CURDIR)/)$(1)
@@ -219,7 +219,7 @@ test: setup-rocksdb+fixtures+python ## run the quick tests: the store's, the gui
 	@bash scripts/test.sh "$${TEST:-}"
 
 .PHONY: test-all
-test-all: setup-rust ## run all tests, which takes hours; or run some parts, or list them (PARTS="simulation processes" LIST=1; AGAIN=1 reruns parts that have passed on this commit)
+test-all: setup-rust ## run all tests, which takes hours; or some of the suites quick, sim, real, release, course and bugs, or their parts (PARTS="sim chaos" SHORT=1 BUDGET=100 LIST=1; AGAIN=1 reruns parts that have passed on this commit)
 	@$(xtask) make test-all
 
 .PHONY: test-projects

@@ -32,13 +32,13 @@ pub enum Error {
         /// Each with its remedy.
         problems: Vec<String>,
     },
-    /// `make test-all` has no such part.
-    #[error("unknown part `{name}`; valid parts: {}", known.join(", "))]
+    /// `make test-all` has no such suite or part.
+    #[error("unknown part `{name}`; the suites are {}, and `make test-all LIST=1` lists their parts", suites.join(", "))]
     UnknownPart {
         /// What was asked for.
         name: String,
-        /// The names there are.
-        known: Vec<String>,
+        /// The suites that have parts.
+        suites: Vec<&'static str>,
     },
     #[cfg(feature = "upkeep")]
     /// Links of the documentation lead nowhere.

@@ -114,6 +114,7 @@ mod tests {
         test = {}
         [[part]]
         name = "long"
+        suite = "sim"
         about = ""
         sources = ["other/"]
         tests = { cargo = [], only = ["a/slow::kept"] }

@@ -1,4 +1,4 @@
-//! `tests/tiers.toml`: the settings of `make test`, and the parts of `make test-all`.
+//! `tests/tiers.toml`: the settings of `make test`, and the suites and parts of `make test-all`.
 //!
 //! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`.
 //! A selector is a prefix of ids.
@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs};
 
 use serde::Deserialize;
 
-use super::listing::Label;
+use super::{effort::Effort, listing::Label};
 use crate::{
     error::{Error, Result, at},
     tree::root,
@@ -18,6 +18,9 @@ const PATH: &str = "tests/tiers.toml";
 
 /// The part that completes `make test` for every change.
 pub const CI: &str = "ci";
+
+/// Every part belongs to one of these.
+pub const SUITES: [&str; 6] = ["quick", "sim", "real", "release", "course", "bugs"];
 
 /// The whole file.
 #[derive(Debug, Deserialize)]
@@ -36,7 +39,7 @@ pub struct Tiers {
 }
 
 /// Tests of the workspace, and how to build and run them.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
     /// Arguments of `cargo test` that build the programs.
@@ -57,11 +60,16 @@ pub struct Selection {
 }
 
 /// A part of `make test-all`.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
     /// As in `make test-all PARTS=name`.
     pub name: String,
+    /// One of [`SUITES`].
+    pub suite: String,
+    /// Whether the short form leaves it out.
+    #[serde(default)]
+    whole_only: bool,
     /// One line for the list of parts.
     pub about: String,
     /// Shell commands, run in the root of the tree before the `tests`.
@@ -81,9 +89,28 @@ impl Part {
         is_available && self.selectors().any(|selector| test.id.starts_with(selector))
     }
 
-    /// The selectors of its `tests`.
-    pub fn selectors(&self) -> impl Iterator<Item = &String> {
-        self.tests.iter().flat_map(|tests| &tests.only)
+    /// The selectors of its `tests`, without what the short form adds to them.
+    pub fn selectors(&self) -> impl Iterator<Item = &str> {
+        self.tests.iter().flat_map(|tests| &tests.only).filter_map(|selector| selector.split('{').next())
+    }
+
+    /// The part as it runs with this effort. A command that does not run is empty.
+    pub fn filled(&self, effort: &Effort) -> Result<Self> {
+        let mut part = self.clone();
+        if self.whole_only && effort.is_short {
+            (part.run, part.tests) = (Vec::new(), None);
+        }
+        let of_tests = part.tests.iter_mut().flat_map(|tests| tests.only.iter_mut().chain(tests.env.values_mut()));
+        for text in part.run.iter_mut().chain(of_tests) {
+            *text = effort.fill(text).map_err(|problem| Error::Tiers { problems: vec![problem] })?;
+        }
+        Ok(part)
+    }
+
+    /// All that an effort can change: its commands, and the selectors and variables of its tests.
+    pub fn steps(&self) -> Vec<String> {
+        let variables = self.tests.iter().flat_map(|tests| &tests.env).map(|(name, value)| format!("{name}={value}"));
+        self.run.iter().cloned().chain(self.selectors().map(str::to_owned)).chain(variables).collect()
     }
 }
 
@@ -92,7 +119,10 @@ impl Tiers {
     pub fn load() -> Result<Self> {
         let path = root().join(PATH);
         let text = fs::read_to_string(&path).map_err(at(path))?;
-        toml::from_str(&text).map_err(|error| Error::Tiers { problems: vec![error.to_string()] })
+        let tiers: Self = toml::from_str(&text).map_err(|error| Error::Tiers { problems: vec![error.to_string()] })?;
+        let misplaced = tiers.parts.iter().filter(|part| !SUITES.contains(&part.suite.as_str()));
+        let problems = Vec::from_iter(misplaced.map(|it| format!("{}: set `suite` to one of {SUITES:?}", it.name)));
+        if problems.is_empty() { Ok(tiers) } else { Err(Error::Tiers { problems }) }
     }
 
     /// Whether a test's id, or the one that it had in a release, contains `filter`.
@@ -101,12 +131,19 @@ impl Tiers {
         id.contains(filter) || earlier.any(|id| id.contains(filter))
     }
 
-    /// The part with this name.
-    pub fn part(&self, name: &str) -> Result<&Part> {
-        self.parts.iter().find(|part| part.name == name).ok_or_else(|| Error::UnknownPart {
-            name: name.to_owned(),
-            known: self.parts.iter().map(|part| part.name.clone()).collect(),
-        })
+    /// The parts and the parts of the suites with these names, each once. Without names, all parts.
+    pub fn chosen(&self, names: &[String]) -> Result<Vec<&Part>> {
+        let mut chosen = Vec::from_iter(self.parts.iter().filter(|_| names.is_empty()));
+        for name in names {
+            let named = Vec::from_iter(self.parts.iter().filter(|part| [&part.name, &part.suite].contains(&name)));
+            if named.is_empty() {
+                let suites = SUITES.into_iter().filter(|suite| self.parts.iter().any(|part| part.suite == *suite));
+                return Err(Error::UnknownPart { name: name.clone(), suites: suites.collect() });
+            }
+            let new = Vec::from_iter(named.into_iter().filter(|part| chosen.iter().all(|it| it.name != part.name)));
+            chosen.extend(new);
+        }
+        Ok(chosen)
     }
 }
 
@@ -118,5 +155,28 @@ mod tests {
     fn a_filter_also_selects_a_test_by_its_released_id() {
         let matches = |filter| Tiers::load().unwrap().matches("processes/processes::bank::kept", filter);
         assert_eq!(["bank::", "server/processes::bank", "server/lib"].map(matches), [true, true, false]);
+    }
+
+    #[test]
+    fn a_name_selects_a_suite_or_a_part_and_no_part_twice() {
+        let tiers = Tiers::load().unwrap();
+        let chosen = |names: &str| {
+            let parts = tiers.chosen(&Vec::from_iter(names.split_whitespace().map(str::to_owned)));
+            parts.map(|parts| Vec::from_iter(parts.iter().map(|part| part.name.as_str())))
+        };
+        assert_eq!(chosen("chaos raft sim").unwrap()[..4], ["chaos", "raft", "simulation", "combined"]);
+        assert_eq!(chosen("sim raft").unwrap(), chosen("sim").unwrap());
+        assert_eq!(chosen("").unwrap().len(), tiers.parts.len());
+        assert!(chosen("simm").unwrap_err().to_string().contains("the suites are quick, sim, real"));
+    }
+
+    #[test]
+    fn every_part_has_valid_placeholders_and_something_to_run() {
+        let short = Effort::new(true, None, "", vec!["1".to_owned()]);
+        for part in Tiers::load().unwrap().parts {
+            let [short, whole] = [&short, &short.whole()].map(|effort| part.filled(effort).unwrap().steps());
+            assert!(!whole.is_empty() && !whole.contains(&String::new()), "{}", part.name);
+            assert_eq!(short.iter().all(String::is_empty), part.whole_only, "{}", part.name);
+        }
     }
 }

@@ -4,21 +4,23 @@
 //! mostly wait. A run does not stop at a failure, so that one run shows all of them.
 
 mod coverage;
+mod effort;
 mod listing;
 mod manifest;
+mod parts;
 mod record;
 mod tally;
 
 use std::{collections::BTreeSet, env, time::Duration};
 
+pub use self::parts::{list_parts, test_all};
 use self::{
     listing::{Label, Test},
-    manifest::{CI, Part, Selection, Tiers},
-    record::Records,
+    manifest::{CI, Selection, Tiers},
     tally::Tally,
 };
 use crate::{
-    error::{Result, ToolError, at},
+    error::{Result, ToolError},
     test_project::{Program, run_queues},
     tree,
 };
@@ -52,61 +54,6 @@ fn run_remainder(tiers: &Tiers) -> Result<()> {
         Some(part) => part == CI,
         None => !quick.contains(&label.id),
     })
-}
-
-/// Runs the named parts of `make test-all`. Without names, runs those that have not passed on this commit.
-pub fn test_all(names: &[String]) -> Result<()> {
-    let tiers = Tiers::load()?;
-    let parts: Vec<&Part> = match names {
-        [] => tiers.parts.iter().collect(),
-        _ => names.iter().map(|name| tiers.part(name)).collect::<Result<_>>()?,
-    };
-    let records = Records { root: tree::root().to_owned(), directory: tree::target().join("test-all") };
-    let resumes = names.is_empty() && env::var("AGAIN").as_deref() != Ok("1");
-    let mut failed = Vec::new();
-    for part in parts {
-        println!("\n======== {}: {}", part.name, part.about);
-        let passes = || run_part(&tiers, part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
-        if resumes && records.has_passed(&part.name)? {
-            println!("it has passed on this commit; AGAIN=1 repeats it");
-        } else if !records.run(&part.name, passes)? {
-            failed.push(part.name.as_str());
-        }
-    }
-    print!("\n{}", records.table(tiers.parts.iter().map(|part| part.name.as_str())));
-    match failed.is_empty() {
-        true => Ok(()),
-        false => Err(ToolError::TestsFailed(format!(
-            "some parts failed; to rerun them: make test-all PARTS=\"{}\"",
-            failed.join(" ")
-        ))
-        .into()),
-    }
-}
-
-/// Prints the parts of `make test-all`, one a line, the name first.
-pub fn list_parts() -> Result<()> {
-    Tiers::load()?.parts.iter().for_each(|part| println!("{:<19}{}", part.name, part.about));
-    Ok(())
-}
-
-fn run_part(tiers: &Tiers, part: &Part) -> Result<()> {
-    for line in &part.run {
-        println!("==> {line}");
-        let mut shell = tree::command("bash");
-        shell.current_dir(tree::root()).args(["-euo", "pipefail", "-c", line]);
-        // Variables on the command line of the calling make would override the defaults of the targets here.
-        shell.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").env_remove("PARTS");
-        if !shell.status().map_err(at("bash"))?.success() {
-            return Err(ToolError::TestsFailed(format!("`{line}` failed")).into());
-        }
-    }
-    if part.name == CI {
-        return run_remainder(tiers);
-    }
-    let Some(selection) = &part.tests else { return Ok(()) };
-    println!("==> cargo test {}", selection.cargo.join(" "));
-    run_tests(selection, listing::build(&selection.cargo)?, |label| part.selects(label))
 }
 
 fn run_tests(selection: &Selection, compiled: Vec<Test>, is_chosen: impl Fn(&Label) -> bool) -> Result<()> {
