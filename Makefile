@@ -219,7 +219,7 @@ test: setup-rocksdb+fixtures+python ## run the quick tests: the store's, the gui
 	@bash scripts/test.sh "$${TEST:-}"
 
 .PHONY: test-all
-test-all: setup-rust ## run all tests, which takes hours; or some of the suites quick, sim, real, release, course and bugs, or their parts (PARTS="sim chaos" SHORT=1 BUDGET=100 LIST=1; AGAIN=1 reruns parts that have passed on this commit)
+test-all: setup-rust ## run all tests, which takes hours; or some suites or parts, or list them (PARTS="sim chaos" SHORT=1 BUDGET=100 SEED=7 LIST=1; AGAIN=1 reruns parts that have passed on this commit)
 	@$(xtask) make test-all
 
 .PHONY: test-projects

@@ -46,7 +46,8 @@ jobs:
       # Ubuntu keeps users from making the namespaces in which submissions are graded.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
         if: matrix.part != 'deployments'
-      - run: make test-all PARTS=${{ matrix.part }}
+      # Each night searches other seeds, also on an unchanged commit.
+      - run: make test-all PARTS=${{ matrix.part }} SEED=$((GITHUB_RUN_NUMBER * 100000))
         if: matrix.part != 'deployments'
       - run: sudo --preserve-env env "HOME=$HOME" "PATH=$PATH" make test-all PARTS=deployments
         if: matrix.part == 'deployments'

@@ -35,7 +35,7 @@ fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'stati
             "PROJECTS=design-raft OUT=dir",
         ),
         "test-all" if is_set("LIST") => ("test-all --list".into(), ""),
-        "test-all" => ("test-all $PARTS... --short?SHORT --budget=$BUDGET".into(), ""),
+        "test-all" => ("test-all $PARTS... --short?SHORT --budget=$BUDGET --seed=$SEED".into(), ""),
         "mutants" => ("mutants --of=$OF --all-checks?QUICK=0 $BUGS...".into(), ""),
         "check-blanks" => ("check-blanks $PROJECTS... --earlier=$EARLIER".into(), ""),
         "check-plain" => ("check-plain $PROJECTS... --mistakes?MISTAKES --quick?QUICK".into(), ""),

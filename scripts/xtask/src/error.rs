@@ -69,12 +69,12 @@ pub enum Error {
         wrong: Vec<String>,
     },
     /// There is no such bug.
-    #[error("unknown bug `{name}`; valid bugs: {}", known.join(", "))]
+    #[error("unknown bug `{name}`; tests/mutants/{of}.toml has the valid names")]
     UnknownBug {
         /// What was asked for.
         name: String,
-        /// What there is.
-        known: Vec<String>,
+        /// The catalogue that was searched, or `*`.
+        of: String,
     },
 }
 

@@ -26,7 +26,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("autograder", "PROJECTS=1;OUT=o;MINUTES=5", "autograder;--projects=1;--out=o;--minutes=5"),
     ("autograder", "PROJECTS=1;OUT=o;VISIBILITY=visible", "autograder;--projects=1;--out=o;--visibility=visible"),
     ("test-all", "PARTS=a  b;AGAIN=1", "test-all;a;b"),
-    ("test-all", "SHORT=1;BUDGET=50", "test-all;--short;--budget=50"),
+    ("test-all", "SHORT=1;BUDGET=50;SEED=7", "test-all;--short;--budget=50;--seed=7"),
     ("test-all", "PARTS=a;LIST=1", "test-all;--list"),
     ("mutants", "OF=storage;QUICK=1;BUGS=a b", "mutants;--of=storage;a;b"),
     ("mutants", "QUICK=0", "mutants;--all-checks"),

@@ -6,9 +6,6 @@ use clap::Subcommand;
 use crate::{commands, links, pages, prose, proto};
 use crate::{error::Result, mutants, tiers};
 
-/// In percent. It gives the longest run that `make chaos` accepts.
-const MAX_BUDGET: u64 = 800;
-
 #[derive(Subcommand)]
 pub enum Command {
     /// Generate the Rust code of the proto and eraftpb crates from their .proto files.
@@ -28,12 +25,8 @@ pub enum Command {
     TestAll {
         /// The suites and parts to run (default: all).
         parts: Vec<String>,
-        /// Run a sample, and print what it leaves out.
-        #[arg(long)]
-        short: bool,
-        /// The size of each search, in percent of the usual one (default: 100, or 10 with `--short`).
-        #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(1..=MAX_BUDGET))]
-        budget: Option<u64>,
+        #[command(flatten)]
+        options: tiers::Options,
         /// List the parts without running them.
         #[arg(long, conflicts_with = "parts")]
         list: bool,
@@ -86,7 +79,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Proto { check: false } => proto::generate(),
         Command::Test { filter } => tiers::test(&filter),
         Command::TestAll { list: true, .. } => tiers::list_parts(),
-        Command::TestAll { parts, short, budget, .. } => tiers::test_all(&parts, short, budget),
+        Command::TestAll { parts, options, .. } => tiers::test_all(&parts, &options),
         #[cfg(feature = "upkeep")]
         Command::Commands { list: Some(pages), .. } => commands::list(&pages),
         #[cfg(feature = "upkeep")]

@@ -82,10 +82,12 @@ impl<T> Bug<T> {
 
 /// The bugs of the catalogue `file`, whose tables are called `table`.
 pub fn load<T: DeserializeOwned>(file: &str, table: &str) -> Result<Vec<Bug<T>>> {
-    let mut tables: BTreeMap<String, Vec<Bug<T>>> = tree::read_toml(file)?;
+    let mut tables: BTreeMap<String, Vec<Listed>> = tree::read_toml(file)?;
     let bugs = tables.remove(table).filter(|_| tables.is_empty());
     let bugs = bugs.ok_or_else(|| Error::Usage(format!("{file}: every entry must start with [[{table}]]")))?;
-    let mut names = BTreeSet::new();
+    // After parsing, because the parser would blame the first entry's line.
+    let bugs = bugs.into_iter().map(|bug| bug.try_into().map_err(|error| Error::Usage(format!("{file}: {error}"))));
+    let (bugs, mut names) = (bugs.collect::<Result<Vec<Bug<T>>>>()?, BTreeSet::new());
     match bugs.iter().find(|bug| !names.insert(&bug.name)) {
         Some(bug) => Err(Error::Usage(format!("{file}: two entries are called `{}`; rename one", bug.name))),
         None => Ok(bugs),
@@ -96,9 +98,11 @@ pub fn load<T: DeserializeOwned>(file: &str, table: &str) -> Result<Vec<Bug<T>>>
 pub fn mutant_catalogues<T: DeserializeOwned>() -> Result<BTreeMap<String, Vec<Bug<T>>>> {
     let mut catalogues = BTreeMap::new();
     for file in tree::files()? {
-        let Some(name) = file.strip_prefix(MUTANTS) else { continue };
+        let is_of_an_editor = |name: &&str| name.starts_with(['.', '#']) || name.ends_with('~');
+        let Some(name) = file.strip_prefix(MUTANTS).filter(|name| !is_of_an_editor(name)) else { continue };
         let remedy = "move its bug into the crate's TOML file, as docs/contribute/maintaining.md describes";
-        let package = name.strip_suffix(".toml").ok_or_else(|| Error::Usage(format!("{file} is ignored; {remedy}")))?;
+        let package =
+            name.strip_suffix(".toml").ok_or_else(|| Error::Usage(format!("{file} is no catalogue; {remedy}")))?;
         catalogues.insert(package.to_owned(), load(&file, "bug")?);
     }
     Ok(catalogues)

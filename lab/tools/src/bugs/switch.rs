@@ -40,7 +40,7 @@ pub(crate) fn value_of(variable: &str) -> String {
     format!("std::env::var({variable:?}).unwrap_or_default()")
 }
 
-/// Statements that run the first version whose condition holds, or else `default`.
+/// A block that runs the first version whose condition holds, or else `default`.
 pub(crate) fn select(versions: &[Version], default: &str) -> String {
     let conditions: String = versions.iter().map(|it| format!("{}, ", it.condition)).collect();
     let mut arms = String::new();
@@ -48,9 +48,9 @@ pub(crate) fn select(versions: &[Version], default: &str) -> String {
         arms += &format!("{LABEL}{condition}\nSome({number}) => {{\n{code}\n}}\n");
     }
     format!(
-        "static SWITCHED_VERSION: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();\n\
+        "{{\nstatic SWITCHED_VERSION: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();\n\
          match SWITCHED_VERSION.get_or_init(|| [{conditions}].iter().position(|it| *it)) {{\n\
-         {arms}{LABEL}default\n_ => {{\n{default}\n}}\n}}"
+         {arms}{LABEL}default\n_ => {{\n{default}\n}}\n}}\n}}"
     )
 }
 
@@ -232,6 +232,13 @@ mod tests {
         let run = |name| Command::new(directory.path().join("main")).env(MISTAKE, name).output().unwrap().stdout;
         let printed = names.map(|name| String::from_utf8(run(name)).unwrap());
         assert_eq!(printed, ["123456", "123456", "123456", "123456", "123056", "123406", "123050", "123456"]);
+    }
+
+    #[test]
+    fn two_switches_fit_into_one_block() {
+        let switch = select(&[Version::of_bug("bug", "drop(0);")], "drop(1);");
+        let files = Texts::from([("main.rs".to_owned(), format!("fn main() {{ {switch} {switch} }}"))]);
+        assert!(!compile(&Switched { files, separate: BTreeSet::new() }).1.contains("error"));
     }
 
     #[test]

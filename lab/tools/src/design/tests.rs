@@ -148,8 +148,8 @@ fn no_release_has_three_lines_of_a_reference_or_a_file_that_reveals_one() {
         }
     }
     assert!(secrets.len() > 100);
-    let endings = ["alternatives.toml", "equivalent.toml", "mistakes.toml", "rules.toml", ".patch"];
-    let directories = ["storage/", "raftstore/", "lab/plain/", "lab/hints/"];
+    let endings = ["alternatives.toml", "equivalent.toml", "mistakes.toml", "rules.toml"];
+    let directories = ["storage/", "raftstore/", "lab/plain/", "lab/hints/", "tests/mutants/"];
     let mut leaks = BTreeSet::new();
     for (name, text) in RELEASES.iter().flat_map(|release| &release.texts).collect::<BTreeSet<_>>() {
         assert!(

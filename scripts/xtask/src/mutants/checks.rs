@@ -47,7 +47,11 @@ pub type Findings = std::result::Result<Vec<Failure>, String>;
 /// Runs all selections in parallel, and passes on the findings of each test with the name of its bug.
 pub fn run_tests(build: &Build, selections: &[Selection], mut report: impl FnMut(&str, Findings)) -> Result<()> {
     let mut tests = Vec::new();
-    for (name, program) in build.tests(&selections.iter().map(|it| it.program).collect())? {
+    let programs = build.tests(&selections.iter().map(|it| it.program).collect())?;
+    for Selection { bug, program, .. } in selections.iter().filter(|it| !programs.contains_key(it.program)) {
+        report(bug, Err(format!("there is no test program {program}")));
+    }
+    for (name, program) in programs {
         let (paths, mut chosen) = (program.list(&[])?, BTreeSet::new());
         for Selection { bug, part, .. } in selections.iter().filter(|it| it.program == name) {
             let matching = Vec::from_iter(paths.iter().filter(|path| path.contains(part)));

@@ -39,9 +39,8 @@ pub fn run(names: &[String], of: Option<&str>, runs_all_checks: bool) -> Result<
     }
     let is_chosen = |mutant: &Mutant| of.is_none_or(|of| of == mutant.of);
     let (mut mutants, correct) = catalogue::load()?;
-    let known = Vec::from_iter(mutants.iter().filter(|it| is_chosen(it)).map(|it| it.name.clone()));
-    if let Some(name) = names.iter().find(|name| !known.contains(name)) {
-        return Err(Error::UnknownBug { name: name.clone(), known });
+    if let Some(name) = names.iter().find(|name| !mutants.iter().any(|it| is_chosen(it) && it.name == **name)) {
+        return Err(Error::UnknownBug { name: name.clone(), of: of.unwrap_or("*").to_owned() });
     }
     println!("compiling {} bugs into one copy of the tree", mutants.len());
     let build = Build::new(&mutants, &correct)?;

@@ -9,6 +9,11 @@ const SHORT_BUDGET: u64 = 10;
 /// So many digits of a commit are its seed. Simulators multiply seeds, so these stay far below 2^64.
 const SEED_DIGITS: usize = 7;
 
+/// The seed of a commit. Outside a repository, `commit` is empty and the seed is 0.
+pub fn seed_of(commit: &str) -> u64 {
+    commit.get(..SEED_DIGITS).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
+}
+
 /// The choices of one run.
 #[derive(Clone)]
 pub struct Effort {
@@ -21,13 +26,11 @@ pub struct Effort {
 }
 
 impl Effort {
-    /// Outside a repository, `commit` is empty and the seed is 0.
-    pub fn new(is_short: bool, budget: Option<u64>, commit: &str, projects: Vec<String>) -> Self {
-        let seed = commit.get(..SEED_DIGITS).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0);
+    pub fn new(is_short: bool, budget: Option<u64>, seed: u64, projects: Vec<String>) -> Self {
         Self { is_short, budget: budget.unwrap_or(if is_short { SHORT_BUDGET } else { USUAL_BUDGET }), seed, projects }
     }
 
-    /// The whole run on the same commit.
+    /// The whole run with the same seed.
     pub fn whole(&self) -> Self {
         Self { is_short: false, budget: USUAL_BUDGET, ..self.clone() }
     }
@@ -75,7 +78,7 @@ mod tests {
     #[test]
     fn searches_follow_the_commit_and_the_budget_and_only_the_short_form_samples() {
         let fill = |is_short, budget, commit| {
-            let effort = Effort::new(is_short, budget, commit, vec!["1".to_owned(), "2aa".to_owned()]);
+            let effort = Effort::new(is_short, budget, seed_of(commit), vec!["1".to_owned(), "2aa".to_owned()]);
             ["{seeds 50} {count 3} {seed}", "A={sample a b c} B={project}", "{whole} slow {count 1}"]
                 .map(|text| effort.fill(text).unwrap())
         };
@@ -88,7 +91,7 @@ mod tests {
     #[test]
     fn a_misspelt_placeholder_is_an_error() {
         for text in ["{sedes 5}", "{seeds}", "{count many}", "{sample}", "{seed", "make {whole}"] {
-            assert!(Effort::new(false, None, "", Vec::new()).fill(text).unwrap_err().contains(text), "{text}");
+            assert!(Effort::new(false, None, 0, Vec::new()).fill(text).unwrap_err().contains(text), "{text}");
         }
     }
 }

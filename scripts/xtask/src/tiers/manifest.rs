@@ -3,7 +3,7 @@
 //! A test's id is `package/target::path`, as in `processes/processes::bank::money_is_kept`.
 //! A selector is a prefix of ids.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, env, fs};
 
 use serde::Deserialize;
 
@@ -107,6 +107,14 @@ impl Part {
         Ok(part)
     }
 
+    /// The same with the caller's values for the variables of its tests.
+    pub fn with_environment(mut self) -> Self {
+        for (name, value) in self.tests.iter_mut().flat_map(|tests| &mut tests.env) {
+            *value = env::var(name).unwrap_or(value.clone());
+        }
+        self
+    }
+
     /// All that an effort can change: its commands, and the selectors and variables of its tests.
     pub fn steps(&self) -> Vec<String> {
         let variables = self.tests.iter().flat_map(|tests| &tests.env).map(|(name, value)| format!("{name}={value}"));
@@ -172,7 +180,7 @@ mod tests {
 
     #[test]
     fn every_part_has_valid_placeholders_and_something_to_run() {
-        let short = Effort::new(true, None, "", vec!["1".to_owned()]);
+        let short = Effort::new(true, None, 0, vec!["1".to_owned()]);
         for part in Tiers::load().unwrap().parts {
             let [short, whole] = [&short, &short.whole()].map(|effort| part.filled(effort).unwrap().steps());
             assert!(!whole.is_empty() && !whole.contains(&String::new()), "{}", part.name);

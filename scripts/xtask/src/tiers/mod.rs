@@ -13,7 +13,7 @@ mod tally;
 
 use std::{collections::BTreeSet, env, time::Duration};
 
-pub use self::parts::{list_parts, test_all};
+pub use self::parts::{Options, list_parts, test_all};
 use self::{
     listing::{Label, Test},
     manifest::{CI, Selection, Tiers},

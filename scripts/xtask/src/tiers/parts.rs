@@ -7,10 +7,10 @@ use std::env;
 use lab_tools::labs::Labs;
 
 use super::{
-    effort::Effort,
+    effort::{Effort, seed_of},
     listing,
     manifest::{CI, Part, Tiers},
-    record::Records,
+    record::{Records, Run},
     run_remainder, run_tests,
 };
 use crate::{
@@ -19,46 +19,74 @@ use crate::{
 };
 
 /// The variables of `make test-all` itself. Those of make's command line would override the defaults of other targets.
-const OWN_VARIABLES: [&str; 6] = ["MAKEFLAGS", "MAKELEVEL", "PARTS", "AGAIN", "SHORT", "BUDGET"];
+const OWN_VARIABLES: [&str; 7] = ["MAKEFLAGS", "MAKELEVEL", "PARTS", "AGAIN", "SHORT", "BUDGET", "SEED"];
+/// In percent. It gives the longest run that `make chaos` accepts.
+const MAX_BUDGET: u64 = 800;
+
+/// How much to run.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run a sample, and print what it leaves out.
+    #[arg(long)]
+    short: bool,
+    /// The size of each search, in percent of the usual one (default: 100, or 10 with `--short`).
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u64).range(1..=MAX_BUDGET))]
+    budget: Option<u64>,
+    /// The first seed of each search, which also selects the samples (default: it follows from the commit).
+    #[arg(long)]
+    seed: Option<u32>,
+}
+
+impl Options {
+    /// The command that runs these parts in the same way, also on another commit.
+    fn rerun(&self, parts: &[String], seed: u64) -> String {
+        let short = if self.short { " SHORT=1" } else { "" };
+        let budget = self.budget.map(|percent| format!(" BUDGET={percent}")).unwrap_or_default();
+        format!("make test-all PARTS=\"{}\" SEED={seed}{short}{budget}", parts.join(" "))
+    }
+}
 
 /// Runs the suites and parts with these names, or all. A part that has passed on this commit runs only if it is named.
-pub fn test_all(names: &[String], is_short: bool, budget: Option<u64>) -> Result<()> {
+pub fn test_all(names: &[String], options: &Options) -> Result<()> {
     let records = Records { root: tree::root().to_owned(), directory: tree::target().join("test-all") };
+    let seed = options.seed.map_or(seed_of(&records.commit()?), u64::from);
     let projects = Labs::load()?.projects.into_iter().map(|project| project.id).collect();
-    let effort = Effort::new(is_short, budget, &records.commit()?, projects);
-    let (tiers, whole) = (Tiers::load()?, effort.whole());
-    let (mut failed, mut left_out) = (Vec::new(), Vec::new());
-    let chosen = tiers.chosen(names)?;
-    for listed in &chosen {
-        let (part, whole_steps) = (listed.filled(&effort)?, listed.filled(&whole)?.steps());
-        let steps = part.steps();
-        if steps.iter().all(String::is_empty) {
+    let (tiers, effort) = (Tiers::load()?, Effort::new(options.short, options.budget, seed, projects));
+    let (mut plans, mut left_out) = (Vec::new(), Vec::new());
+    for listed in tiers.chosen(names)? {
+        let (part, whole_steps) = (listed.filled(&effort)?.with_environment(), listed.filled(&effort.whole())?.steps());
+        if part.steps().iter().any(|step| !step.is_empty()) {
+            plans.push((part, whole_steps));
+        } else if names.contains(&part.name) {
+            return Err(ToolError::Usage(format!("the short form leaves out {}; omit SHORT", part.name)).into());
+        } else {
             left_out.push(format!("{}: all of it", part.name));
-            continue;
         }
+    }
+    let (mut failed, mut rows) = (Vec::new(), Vec::new());
+    for (part, whole_steps) in &plans {
         println!("\n======== {}: {}", part.name, part.about);
         let resumes = !names.contains(&part.name) && env::var("AGAIN").as_deref() != Ok("1");
-        let has_passed_whole = resumes && effort.is_within_whole() && records.has_passed(&part.name, &whole_steps)?;
-        if !has_passed_whole {
-            left_out.extend(differences(&steps, &whole_steps).map(|it| format!("{}: {it}", part.name)));
-        }
-        let passes = || run_part(&tiers, &part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
-        if has_passed_whole || resumes && records.has_passed(&part.name, &steps)? {
+        let (own, whole) =
+            (Run::new(part, part.steps(), whole_steps), Run::new(part, whole_steps.clone(), whole_steps));
+        let run = if resumes && effort.is_within_whole() && records.has_passed(&whole)? { whole } else { own };
+        left_out.extend(differences(&run.steps, whole_steps).map(|it| format!("{}: {it}", part.name)));
+        let passes = || run_part(&tiers, part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
+        if resumes && records.has_passed(&run)? {
             println!("it has passed on this commit; AGAIN=1 repeats it");
-        } else if !records.run(&part.name, &steps, steps == whole_steps, passes)? {
-            failed.push(listed.name.as_str());
+        } else if !records.run(&run, passes)? {
+            failed.push(part.name.clone());
         }
+        rows.push(run);
     }
     if !left_out.is_empty() {
         println!("\nUnlike the whole run, this one has left out or changed:\n  {}", left_out.join("\n  "));
     }
-    print!("\n{}", records.table(&chosen));
+    print!("\n{}", records.table(&rows));
     if failed.is_empty() {
         return Ok(());
     }
-    let (short, budget) = (if is_short { " SHORT=1" } else { "" }, budget.map(|it| format!(" BUDGET={it}")));
-    let command = format!("make test-all PARTS=\"{}\"{short}{}", failed.join(" "), budget.unwrap_or_default());
-    Err(ToolError::TestsFailed(format!("some parts failed; to rerun them: {command}")).into())
+    Err(ToolError::TestsFailed(format!("some parts failed; to rerun them: {}", options.rerun(&failed, seed))).into())
 }
 
 /// Prints the parts, one a line, the name first.

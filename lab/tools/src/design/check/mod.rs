@@ -86,7 +86,8 @@ fn check_tests(projects: &[Project], only: Option<&str>, quick: bool) -> Result<
     for (project, variants) in chosen {
         println!("\nproject {}: {}\n", project.id, project.title);
         tree::copy(runner.folder())?;
-        let found = check_project(Bench::new(&runner, project, &variants, quick)?, &variants, only.is_some())?;
+        let bench = Bench::new(&runner, project, &variants, quick);
+        let found = as_problems(bench.and_then(|bench| check_project(bench, &variants, only.is_some())))?;
         problems.extend(found.iter().map(|problem| format!("{}: {problem}", project.id)));
     }
     Ok(problems)
@@ -97,7 +98,7 @@ fn check_project(mut bench: Bench, variants: &Variants, is_narrowed: bool) -> Re
     if !is_narrowed {
         problems.extend(bench.check_starter()?);
     }
-    // This also ends the check at once if a switched variant does not compile.
+    // This also ends the project's check at once if a switched variant does not compile.
     problems.extend(bench.check_reference(|_| !is_narrowed)?);
     let mistakes = variants.mistakes.iter().map(|it| (it, true));
     let mut all = Vec::from_iter(mistakes.chain(variants.alternatives.iter().map(|it| (it, false))));
@@ -116,15 +117,20 @@ fn check_project(mut bench: Bench, variants: &Variants, is_narrowed: bool) -> Re
     Ok(problems)
 }
 
-/// Prints the problems of one variant. An error in the variant itself is one of them, and does not end the check.
+/// Prints the problems of one variant.
 fn report(variant: &Variant, checked: Result<Vec<String>>) -> Result<Vec<String>> {
-    let problems = match checked {
-        Err(Error::DoesNotCompile { .. }) => vec!["DOES NOT COMPILE; the compiler's errors are above".to_owned()],
-        Err(error @ (Error::Usage(_) | Error::UnknownTest(_))) => vec![error.to_string()],
-        other => other?,
-    };
+    let problems = as_problems(checked)?;
     problems.iter().for_each(|problem| println!("    {problem}"));
     Ok(problems.iter().map(|problem| format!("{}: {problem}", variant.what)).collect())
+}
+
+/// An error in a variant is a problem like any other, and does not keep the other projects from being checked.
+fn as_problems(checked: Result<Vec<String>>) -> Result<Vec<String>> {
+    match checked {
+        Err(Error::DoesNotCompile { .. }) => Ok(vec!["DOES NOT COMPILE; the compiler's errors are above".to_owned()]),
+        Err(error @ (Error::Usage(_) | Error::UnknownTest(_))) => Ok(vec![error.to_string()]),
+        other => other,
+    }
 }
 
 /// What the compiler says about each release, and the problems of the handouts in other languages.
