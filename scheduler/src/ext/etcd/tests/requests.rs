@@ -54,6 +54,17 @@ fn an_owner_is_elected_as_sql_layers_do_it() {
 }
 
 #[test]
+fn a_nested_transaction_compares_with_the_state_before_the_outer_one() {
+    let is_absent = Compare { key: "a".into(), target_union: Some(TargetUnion::Version(0)), ..Default::default() };
+    let success = operations(vec![Request::RequestPut(put("b", ""))]);
+    let nested = Request::RequestTxn(TxnRequest { compare: vec![is_absent], success, ..Default::default() });
+    let success = operations(vec![Request::RequestPut(put("a", "")), nested]);
+    let mut etcd = new();
+    etcd.txn(&TxnRequest { success, ..Default::default() }).unwrap();
+    assert_eq!(found(&etcd, &prefix("b")), ["b"]);
+}
+
+#[test]
 fn answers_are_sorted_and_filtered_before_they_are_cut() {
     let mut etcd = new();
     for (key, value) in [("k/c", "1"), ("k/a", "3"), ("k/b", "2"), ("k/c", "4")] {
