@@ -1,6 +1,7 @@
 //! The copy of the tree that has the bugs, and the programs that are compiled from it.
 //!
-//! Invariant: the packages of a build do not depend on the selected bugs, so cargo's features and its cache stay the same.
+//! Invariants: the tree is copied once, so an edit during a run has no effect on it. The packages of a build do not depend
+//! on the selected bugs, so cargo's features and its cache stay the same.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,13 +30,15 @@ pub struct Build {
 }
 
 impl Build {
-    /// Prepares a copy with all these bugs. Nothing is written before [`Self::write`].
+    /// Writes a copy with all these bugs.
     pub fn new(mutants: &[Mutant], correct: &Texts) -> Result<Self> {
         let scratch = tree::Scratch::claim("mutants")?;
         let switched = Switched::new(correct, mutants.iter().map(|it| (it.name.as_str(), &it.edited)))?;
         let tested = mutants.iter().flat_map(|it| &it.tests).map(|(program, _)| Ok(split(program).0.to_owned()));
         let packages = correct.keys().map(|file| package_of(file)).chain(tested).collect::<Result<_>>()?;
-        Ok(Self { runner: Runner::in_scratch(&scratch)?.silenced(), switched, packages, _scratch: scratch })
+        let runner = Runner::in_scratch(&scratch)?.silenced();
+        tree::copy_with(runner.folder(), switched.files().clone())?;
+        Ok(Self { runner, switched, packages, _scratch: scratch })
     }
 
     /// Whether the bug needs no build of its own.
@@ -43,11 +46,14 @@ impl Build {
         self.switched.has(&mutant.name)
     }
 
-    /// Writes the switched code, with these files in place of their switched versions, and compiles every package.
-    pub fn write(&self, own_files: &Texts) -> Result<()> {
-        let mut files = self.switched.files().clone();
-        files.extend(own_files.clone());
-        tree::copy_with(self.runner.folder(), files)?;
+    /// Compiles every package, with these files in place of their switched versions.
+    pub fn compile_with(&self, own_files: &Texts) -> Result<()> {
+        for (name, switched) in self.switched.files() {
+            let (file, code) = (self.runner.folder().join(name), own_files.get(name).unwrap_or(switched));
+            if tree::read_if_present(&file)?.is_none_or(|present| present != code.as_bytes()) {
+                tree::write(&file, code)?;
+            }
+        }
         self.unoptimised(["--lib".to_owned()]).map(drop)
     }
 

@@ -44,7 +44,7 @@ pub fn run(names: &[String], of: Option<&str>, runs_all_checks: bool) -> Result<
     }
     println!("compiling {} bugs into one copy of the tree", mutants.len());
     let build = Build::new(&mutants, &correct)?;
-    build.write(&Texts::new())?;
+    build.compile_with(&Texts::new())?;
     mutants.retain(|mutant| is_chosen(mutant) && (names.is_empty() || names.contains(&mutant.name)));
     if names.is_empty() && of.is_none_or(|of| of == RAFT.package) {
         mutants.extend(broken_promises(&build)?);
@@ -54,7 +54,7 @@ pub fn run(names: &[String], of: Option<&str>, runs_all_checks: bool) -> Result<
     let (switched, separate): (Vec<_>, Vec<_>) = mutants.iter().partition(|mutant| build.is_switched(mutant));
     let mut trials = try_bugs(&build, &switched, runs_all_checks)?;
     for mutant in separate {
-        match build.write(&mutant.edited).and_then(|()| try_bugs(&build, &[mutant], runs_all_checks)) {
+        match build.compile_with(&mutant.edited).and_then(|()| try_bugs(&build, &[mutant], runs_all_checks)) {
             Ok(tried) => trials.extend(tried),
             Err(error) => {
                 let mut trial = Trial::new(mutant);
@@ -111,7 +111,7 @@ fn try_bugs<'a>(build: &Build, mutants: &[&'a Mutant], runs_all_checks: bool) ->
 fn run_control(build: &Build, trials: &mut [Trial]) -> Result<()> {
     let failed = trials.iter().flat_map(Trial::failures).map(|failure| &failure.check).collect();
     println!("\nrepeating the failed tests and seeds without a bug");
-    build.write(&Texts::new())?;
+    build.compile_with(&Texts::new())?;
     let failing = checks::failing_anyway(build, &failed)?;
     for trial in trials {
         let check = trial.failures().map(|failure| &failure.check).find(|check| failing.contains(check));
