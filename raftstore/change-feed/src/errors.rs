@@ -1,10 +1,12 @@
 //! Why subscriptions end, as their clients hear it.
 
+use proto::metapb::Peer;
 use proto::{
     cdcpb::{Congested, Error},
     errorpb::{RegionNotFound, ServerIsBusy},
 };
 use raftstore::Refusal;
+use storage::{ext::Replica, kv::AnyStorage, txn::TxnStore};
 
 /// The client does not read as fast as the region is written.
 pub fn congested(region_id: u64) -> Error {
@@ -15,6 +17,16 @@ pub fn congested(region_id: u64) -> Error {
 pub fn busy(reason: &impl ToString) -> Error {
     let server_is_busy = Some(ServerIsBusy { reason: reason.to_string(), ..Default::default() });
     Error { server_is_busy, ..Default::default() }
+}
+
+/// A scan cannot read a region's data. A corrupted replica must give up its leadership, or every new subscription
+/// would fail in the same place.
+pub fn unreadable<S: AnyStorage>(store: &TxnStore<S>, region_id: u64, error: storage::Error) -> Box<Error> {
+    let error = match error {
+        storage::Error::Corrupted { .. } => store.storage().replica().on_corruption(region_id, Peer::default(), error),
+        other => other,
+    };
+    Box::new(busy(&error))
 }
 
 /// The region cannot be read here.

@@ -10,12 +10,14 @@ use proto::cdcpb::{
 use raftstore::{RegionSnapshot, records::applied_index};
 use storage::{
     Cf, Cursor, Reader, Result,
+    kv::AnyStorage,
     mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, Write, WriteKind, split_versioned},
+    txn::TxnStore,
 };
 
 use crate::{
     Open,
-    errors::busy,
+    errors::{busy, unreadable},
     subscription::{Wanted, prewrite},
 };
 
@@ -59,9 +61,26 @@ impl Beginning {
     ///
     /// # Errors
     /// Those of the engine, as the client hears them.
-    pub fn of<R: Reader>(
+    pub fn of<R: Reader>(snapshot: &RegionSnapshot<R>, wanted: &Wanted) -> Result<Self, Box<Error>> {
+        Self::read(snapshot, wanted, |error| Box::new(busy(&error)))
+    }
+
+    /// Like [`of`](Self::of), and also reports corruption to the store.
+    ///
+    /// # Errors
+    /// Those of [`of`](Self::of).
+    pub fn in_store<R: Reader, S: AnyStorage>(
+        store: &TxnStore<S>,
+        snapshot: &RegionSnapshot<R>,
+        wanted: &Wanted,
+    ) -> Result<Self, Box<Error>> {
+        Self::read(snapshot, wanted, |error| unreadable(store, snapshot.region.id, error))
+    }
+
+    fn read<R: Reader>(
         RegionSnapshot { snapshot, region, .. }: &RegionSnapshot<R>,
         wanted: &Wanted,
+        on_error: impl FnOnce(storage::Error) -> Box<Error>,
     ) -> Result<Self, Box<Error>> {
         let start = (&wanted.start).max(&region.start_key).clone();
         let end = match (wanted.end.is_empty(), region.end_key.is_empty()) {
@@ -70,7 +89,7 @@ impl Beginning {
             (false, false) => (&wanted.end).min(&region.end_key).clone(),
         };
         let index = applied_index(snapshot, region.id).map_err(|error| Box::new(busy(&error)))?;
-        let locks = open_locks(snapshot, (&start, &end)).map_err(|error| Box::new(busy(&error)))?;
+        let locks = open_locks(snapshot, (&start, &end)).map_err(on_error)?;
         Ok(Self { range: (start, end), index, locks })
     }
 }

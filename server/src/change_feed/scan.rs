@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use change_feed::errors::busy;
+use change_feed::errors::{busy, unreadable};
 use change_feed::{Address, Beginning, Scan, Ticket, Wanted, check_history, size_of_row};
 use proto::cdcpb::event::Entries;
 use proto::cdcpb::{Error, Event, event};
@@ -46,7 +46,7 @@ impl Task {
         let number = self.ticket.number();
         let done = match check_history(&store, &snapshot.region, self.since) {
             Err(error) => Err(error),
-            Ok(()) => self.send_all(snapshot).await,
+            Ok(()) => self.send_all(snapshot, store).await,
         };
         self.inbox.put(match done {
             Ok(()) => Input::Initialized { number },
@@ -54,11 +54,16 @@ impl Task {
         });
     }
 
-    async fn send_all<R: Reader + Send + Sync + 'static>(&self, snapshot: RegionSnapshot<R>) -> Result<(), Box<Error>> {
+    async fn send_all<R, S>(&self, snapshot: RegionSnapshot<R>, store: TxnStore<S>) -> Result<(), Box<Error>>
+    where
+        R: Reader + Send + Sync + 'static,
+        S: AnyStorage,
+    {
         let Address { region_id, request_id, .. } = self.wanted.address;
         let (snapshot, wanted) = (Arc::new(snapshot), self.wanted.clone());
-        let begins = snapshot.clone();
-        let Beginning { range, index, locks } = self.read(move || Beginning::of(&begins, &wanted)).await??;
+        let (begins, own_store) = (snapshot.clone(), store.clone());
+        let Beginning { range, index, locks } =
+            self.read(move || Beginning::in_store(&own_store, &begins, &wanted)).await??;
         self.inbox.put(Input::Begin { number: self.ticket.number(), index, locks });
         let mut scan = Scan::new(range, self.since, self.wanted.old_values);
         // The size of the next piece, once it is known.
@@ -67,7 +72,7 @@ impl Task {
             let Some(reserved) = reserve(&self.outlet, bytes).await? else { break };
             let (snapshot, mut rest) = (snapshot.clone(), scan.clone());
             let read = move || rest.next_rows(&snapshot.snapshot, PIECE).map(|rows| (rows, rest));
-            let (entries, rest) = self.read(read).await?.map_err(|error| Box::new(busy(&error)))?;
+            let (entries, rest) = self.read(read).await?.map_err(|error| unreadable(&store, region_id, error))?;
             if entries.is_empty() {
                 break;
             }

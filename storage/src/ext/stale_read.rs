@@ -143,8 +143,9 @@ impl<S: AnyStorage> TxnStore<S> {
         }
         let ts = self.ext.concurrency.new_timestamp().await?;
         let reads = regions.iter().map(|ctx| async move {
-            if let Ok((resolved, region)) = self.resolved_up_to(ctx, ts).await {
-                self.ext.resolved.advance(ctx, resolved, &region);
+            match self.resolved_up_to(ctx, ts).await {
+                Ok((resolved, region)) => self.ext.resolved.advance(ctx, resolved, &region),
+                Err(error) => _ = super::hooks::on_error(&self.storage, ctx, error),
             }
         });
         join_all(reads).await;

@@ -171,7 +171,16 @@ impl<E: Engine, S: AnyStorage> Expirer<E, S> {
         Ok((page, expired))
     }
 
+    /// Reports corruption, which would stop every later sweep of this replica in the same place.
     fn scan(&self, region: &RegionReader<S::Reader>, sweep: &Sweep) -> Result<Page> {
+        self.read_page(region, sweep).inspect_err(|error| {
+            if matches!(error, Error::Corrupted { .. }) {
+                self.router.damaged(sweep.region_id(), sweep.ctx.peer.unwrap_or_default().id, error.to_string());
+            }
+        })
+    }
+
+    fn read_page(&self, region: &RegionReader<S::Reader>, sweep: &Sweep) -> Result<Page> {
         let (mut page, mut write_bytes) = (Page::default(), 0);
         let Some((lower, upper)) = region.clamp(&sweep.from, b"") else { return Ok(page) };
         let mut cursor = region.reader.passing_cursor(Cf::Raw, Some(lower), (!upper.is_empty()).then_some(upper))?;

@@ -5,6 +5,7 @@ use proto::kvrpcpb::{Context, GcRequest, GcResponse};
 
 use super::{SafePoint, Swept, marker, sweep};
 use crate::ext::RegionCommand;
+use crate::ext::hooks;
 use crate::kv::{AnyStorage, ReadFrom};
 use crate::txn::{TxnStore, key_error, yield_now};
 use crate::{Modify, Result};
@@ -56,7 +57,8 @@ impl<S: AnyStorage> TxnStore<S> {
     pub async fn sweep(&self, ctx: &Context, from: &[u8], safe_point: u64) -> Result<Swept> {
         let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
         let Some(range) = region.clamp(from, b"") else { return Ok(Swept::default()) };
-        let mut swept = sweep(&region.reader, range, safe_point)?;
+        let mut swept =
+            sweep(&region.reader, range, safe_point).map_err(|it| hooks::on_error(&self.storage, ctx, it))?;
         drop(region);
         let mut changes = std::mem::take(&mut swept.changes);
         if let Some(Modify::Delete { key, .. }) = changes.first() {
