@@ -9,10 +9,14 @@ use proto::metapb::Region;
 use proto::pdpb::RegionHeartbeatResponse;
 use proto::raft_cmdpb::AdminRequest;
 use proto::raft_serverpb::{RaftMessage, RegionLocalState};
+use raftstore::RegionSnapshot;
 use raftstore::snapshot::SnapshotDir;
 
 use crate::faults::FaultPlan;
+use crate::history::Operation;
 use crate::mistakes::Mistake;
+use crate::sim::StoreSnapshot;
+use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Report, Simulation};
 use crate::sim::finish::{Ending, Unmet};
 use crate::sim::settings::{CommandLine, Settings};
@@ -47,6 +51,10 @@ pub(crate) fn interrupt_start(sim: &mut Simulation, store: u64) -> bool {
 
 pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {}
 
+pub(crate) fn data_of(store: &SimStore) -> SimDisk {
+    store.engines.kv.clone()
+}
+
 pub(crate) fn on_applied(store: &SimStore, region: &Region, applied: u64) {}
 
 pub(crate) fn after_event(sim: &mut Simulation) {}
@@ -72,6 +80,19 @@ pub(crate) fn chunk_bytes(receiver: &SimStore) -> usize {
 }
 
 pub(crate) fn is_absent(sim: &Simulation, store: u64) -> bool {
+    false
+}
+
+pub(crate) fn meets_corruption(
+    sim: &Simulation,
+    store: u64,
+    read: &Operation,
+    view: &RegionSnapshot<StoreSnapshot>,
+) -> bool {
+    false
+}
+
+pub(crate) fn will_repair(sim: &mut Simulation, store: u64, error: &raftstore::Error) -> bool {
     false
 }
 

@@ -55,7 +55,7 @@ impl Simulation {
     pub(super) fn damage(&mut self, id: u64, file: &File, until: Option<VirtualTime>) -> Result<(), Broken> {
         self.crash(BTreeSet::from([id]), 0)?;
         let Some(store) = self.stores.get_mut(&id).filter(|store| store.ext.damage.is_none()) else { return Ok(()) };
-        let kv = store.engines.kv.copied();
+        let kv = store.intact_data().copied();
         let File::Table(cf, region) = file else {
             store.ext.damage = Some(Damage { clearance: Clearance::for_log(&kv).map_err(failed(id))?, until });
             return Ok(());

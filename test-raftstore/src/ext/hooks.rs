@@ -13,13 +13,17 @@ use proto::metapb::Region;
 use proto::pdpb::RegionHeartbeatResponse;
 use proto::raft_cmdpb::AdminRequest;
 use proto::raft_serverpb::{RaftMessage, RegionLocalState};
+use raftstore::RegionSnapshot;
 use raftstore::snapshot::SnapshotDir;
 
 use super::key_shapes::KeyShapes;
 use super::{ExtEvent, ExtSettings, crash_points, transactions};
 use crate::clock::VirtualTime;
 use crate::faults::FaultPlan;
+use crate::history::Operation;
 use crate::mistakes::Mistake;
+use crate::sim::StoreSnapshot;
+use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Report, Simulation};
 use crate::sim::finish::{Ending, RunPhase, Unmet};
 use crate::sim::settings::{CommandLine, Settings};
@@ -124,9 +128,14 @@ fn paced_store(sim: &Simulation, store: u64) -> Option<&SimStore> {
     sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced)
 }
 
+/// A store's KV engine as the checks read it: without the corruption that a fault has caused.
+pub(crate) fn data_of(store: &SimStore) -> SimDisk {
+    store.intact_data()
+}
+
 /// Called when a region's data on a store reflects exactly the entries up to `applied`.
 pub(crate) fn on_applied(store: &SimStore, region: &Region, applied: u64) {
-    store.ext.feeds.read(region, applied, &store.engines.kv);
+    store.ext.feeds.read(region, applied, &store.intact_data());
 }
 
 /// Called after every event.
@@ -169,6 +178,21 @@ pub(crate) fn chunk_bytes(receiver: &SimStore) -> usize {
 /// Whether a store must neither restart nor get new peers yet.
 pub(crate) fn is_absent(sim: &Simulation, store: u64) -> bool {
     sim.is_absent(store) || sim.stores.get(&store).is_some_and(|it| it.ext.damage.is_some())
+}
+
+/// Whether a client's read fails on unreadable data. The store then knows that, too.
+pub(crate) fn meets_corruption(
+    sim: &Simulation,
+    store: u64,
+    read: &Operation,
+    view: &RegionSnapshot<StoreSnapshot>,
+) -> bool {
+    sim.stores.get(&store).is_some_and(|store| store.meets_corruption(read, view))
+}
+
+/// A store stops with this error. Returns whether that is corruption which its next start removes.
+pub(crate) fn will_repair(sim: &mut Simulation, store: u64, error: &raftstore::Error) -> bool {
+    sim.must_rebuild(store, error)
 }
 
 /// Whether a store's power has failed during this event, so that its errors are expected.

@@ -16,7 +16,7 @@
 //! | `auto_schedule` | automatic placement | `--auto-schedule` |
 //! | `partitions` | cut links to the scheduler and to clients | the two campaigns above |
 //! | `majority_loss` | the permanent loss of most stores | `--majority-loss` |
-//! | `damage` | corrupted files, and their repair | `--all` |
+//! | `damage`, `unreadable` | corrupted files and pairs, and their repair | `--all` |
 //! | [`swarm`] | a random subset of all features | `--all` |
 //! | [`crash_points`] | a crash at every disk operation | its own test |
 
@@ -36,6 +36,7 @@ pub(crate) mod scheduler;
 mod settings;
 pub mod swarm;
 pub mod transactions;
+mod unreadable;
 mod workload;
 
 use std::sync::Arc;
@@ -106,6 +107,9 @@ pub(crate) struct StoreState {
     free_bytes: Option<u64>,
     damage: Option<damage::Damage>,
     kept: damage::Kept,
+    originals: unreadable::Originals,
+    /// Whether an unreadable pair has stopped it.
+    must_rebuild: bool,
     /// Whether the administrator lets it continue without its log, at every start.
     is_loss_accepted: bool,
     /// Whether it runs a log reader.

@@ -177,7 +177,7 @@ impl Simulation {
         }
         if let Err(error) = started {
             self.note("no start", id, 0, vec![("error", error.to_string().into())]);
-            if is_injected(&error) {
+            if is_injected(&error) || hooks::will_repair(self, id, &error) {
                 // The process exits, and its supervisor restarts it.
                 let down = self.crash_rng.within(50_000..=1_000_000);
                 self.push_in(down, Event::Restart { store: id, incarnation });

@@ -237,7 +237,7 @@ impl Simulation {
             let size = self.applied_states.size(region.id, peer.applied).unwrap_or_default();
             let store = self.stores.get(&peer.key.store);
             let (limits, exact_splits) = (&self.config.split, self.scheduler.exact_splits());
-            store.is_some_and(|store| is_too_large(&store.engines.kv, region, size, limits, exact_splits))
+            store.is_some_and(|store| is_too_large(&hooks::data_of(store), region, size, limits, exact_splits))
         };
         self.scheduler.regions().into_iter().find(is_too_large)
     }

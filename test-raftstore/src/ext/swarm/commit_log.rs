@@ -26,6 +26,8 @@ pub(crate) struct Commits {
     versions: BTreeMap<Bytes, BTreeMap<u64, Version>>,
     /// The commit timestamps of each start timestamp.
     pub(crate) commit_ts: BTreeMap<u64, BTreeSet<u64>>,
+    /// The long values that some store can no longer read.
+    pub(crate) unreadable: BTreeMap<Bytes, Bytes>,
 }
 
 impl Commits {
@@ -37,6 +39,11 @@ impl Commits {
     /// What a read at `ts` must return.
     pub(crate) fn value_at(&self, key: &Bytes, ts: u64) -> Option<Bytes> {
         self.versions.get(key)?.range(..=ts).next_back()?.1.value.clone()
+    }
+
+    fn long_value(&self, key: &Bytes, batch: &[Modify], engine: &impl Reader) -> Option<Bytes> {
+        let in_batch = puts(batch, Cf::Default).rfind(|(written, _)| *written == key).map(|(_, value)| value.clone());
+        in_batch.or_else(|| engine.get(Cf::Default, key).unwrap_or_else(|_| self.unreadable.get(key).cloned()))
     }
 }
 
@@ -59,7 +66,7 @@ impl CommitLog {
                 commits.commit_ts.entry(start_ts).or_default().insert(commit_ts);
             }
             let value = match write.kind() {
-                WriteKind::Put => write.short_value.or_else(|| long_value(&key.at(start_ts), batch, engine)),
+                WriteKind::Put => write.short_value.or_else(|| commits.long_value(&key.at(start_ts), batch, engine)),
                 WriteKind::Delete => None,
                 WriteKind::Lock | WriteKind::Rollback => continue,
             };
@@ -74,11 +81,6 @@ fn puts(batch: &[Modify], wanted: Cf) -> impl DoubleEndedIterator<Item = (&Bytes
         Modify::Put { cf, key, value } if *cf == wanted => Some((key, value)),
         _ => None,
     })
-}
-
-fn long_value(key: &Bytes, batch: &[Modify], engine: &impl Reader) -> Option<Bytes> {
-    let in_batch = puts(batch, Cf::Default).rfind(|(written, _)| *written == key).map(|(_, value)| value.clone());
-    in_batch.or_else(|| engine.get(Cf::Default, key).ok()?)
 }
 
 impl DiskInterceptor for CommitLog {

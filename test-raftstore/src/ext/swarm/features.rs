@@ -52,10 +52,13 @@ features! {
     SchedulerRecovery "scheduler-recovery" 300,
     MajorityLoss "majority-loss" 130,
     LogRepair "log-repair" 300,
+    StoreRemoval "store-removal" 400,
+    SnapshotRequests "snapshot-request" 250,
 
     StoreOutage "store-outage" 400,
     LostLog "lost-log" 200,
     CommonCause "common-cause" 250,
+    BitRot "bit-rot" 250,
     Crashes "crash" 450,
     Partitions "partition" 400,
     LossyNetwork "lossy-network" 350,

@@ -7,9 +7,12 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use proto::metapb::Region;
+use proto::metapb::{NodeState, Region};
 use proto::raft_serverpb::PeerState;
 
+use super::cluster::bit_rot::rotten_regions;
+use super::cluster::snapshot_requests::has_request;
+use super::cluster::store_removal::state_of;
 use super::features::Feature;
 use super::run::Run;
 use crate::ext::workload::Checker;
@@ -47,7 +50,8 @@ impl Overlaps {
         let any = |holds: &dyn Fn(&SimStore) -> bool| stores.iter().any(|store| holds(store));
         let has_state =
             |state| any(&|store| of_region(&store.region_states(), region.id).is_some_and(|it| it.state() == state));
-        let is_repairing = |cause| self.run.features.has(cause) && any(&|store| store.ext.damage.is_some());
+        let has = |feature, holds: &dyn Fn(&SimStore) -> bool| self.run.features.has(feature) && any(holds);
+        let is_repairing = |cause| has(cause, &|store| store.ext.damage.is_some());
         let has_failed = |store: &SimStore| self.failed.contains(&(store.id, store.incarnation));
         let states = [
             (Feature::Keyspaces, proto::keyspace::of_region(region).is_some()),
@@ -57,6 +61,12 @@ impl Overlaps {
             (Feature::RegionChecks, self.run.checked_regions.borrow().contains(&region.id)),
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, is_repairing(Feature::LogRepair)),
+            (
+                Feature::StoreRemoval,
+                has(Feature::StoreRemoval, &|it| state_of(sim, it.id) == Some(NodeState::Removing)),
+            ),
+            (Feature::SnapshotRequests, has(Feature::SnapshotRequests, &|store| has_request(store, region.id))),
+            (Feature::BitRot, has(Feature::BitRot, &|store| rotten_regions(store).contains(&region.id))),
             (Feature::LostLog, is_repairing(Feature::LostLog)),
             (Feature::CommonCause, is_repairing(Feature::CommonCause)),
             (Feature::Crashes, any(&|store| store.running.is_none() && !store.is_kept_down && !has_failed(store))),

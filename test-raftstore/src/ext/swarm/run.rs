@@ -36,6 +36,8 @@ pub(super) struct Run {
     pub(super) programs: RefCell<BTreeMap<u64, String>>,
     /// For each scope that has passed its acceptance test, the timestamp below which GC must delete all garbage.
     pub(super) final_safe_points: RefCell<BTreeMap<Scope, u64>>,
+    /// Whether GC and expiry have deleted all that they must.
+    pub(super) are_jobs_done: Cell<bool>,
     /// The store that stays down after healing.
     pub(super) outage: Cell<Option<u64>>,
     /// The store whose wall clock is wrong, or 0 for the scheduler.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use change_feed::errors::unreadable;
 use change_feed::{
     Address, Beginning, Feeds, News, Request, Scan, Ticket, Told, Versions, Wanted, check_history, region,
 };
@@ -120,7 +121,7 @@ impl ChangeService {
         stream.fetched = stream.fetched.max(fetch.from);
         let inputs = std::mem::take(&mut *self.inbox.inputs());
         inputs.into_iter().for_each(|input| state.look_at(input, commands));
-        state.scan();
+        state.scan(commands);
         state.tell();
         for region in state.feeds.take_abandoned() {
             let _gone = self.router.follow(region, raftstore::event::Interest::Nothing);
@@ -177,7 +178,7 @@ impl State {
             Input::Opened(number, Ok(snapshot)) => {
                 let Some(scanning) = self.scans.get_mut(&number) else { return };
                 let checked = check_history(commands, &snapshot.region, scanning.since);
-                match checked.and_then(|()| Beginning::of(&snapshot, &scanning.wanted)) {
+                match checked.and_then(|()| Beginning::in_store(commands, &snapshot, &scanning.wanted)) {
                     Ok(Beginning { range, index, locks }) => {
                         scanning.scan = Some((Scan::new(range, scanning.since, scanning.wanted.old_values), snapshot));
                         self.feeds.begin(number, index, locks);
@@ -191,17 +192,16 @@ impl State {
     }
 
     /// Each scan goes on by a piece.
-    fn scan(&mut self) {
+    fn scan(&mut self, commands: &Commands) {
         self.scans.retain(|_, scanning| !scanning.ticket.is_over());
         let mut done = Vec::new();
         for (number, Scanning { wanted, scan, .. }) in &mut self.scans {
             let Some((scan, snapshot)) = scan else { continue };
-            let mut next_row = || scan.next_rows(&snapshot.snapshot, 1).expect("memory does not fail");
-            let rows: Vec<_> = (0..PIECE).flat_map(|_| next_row()).collect();
-            if rows.is_empty() {
-                done.push(*number);
-            } else {
-                tell(&mut self.streams, Told { to: wanted.address, news: News::Rows { index: 0, rows } });
+            let pieces = (0..PIECE).map(|_| scan.next_rows(&snapshot.snapshot, 1));
+            match pieces.collect::<Result<Vec<_>, _>>().map(|pieces| pieces.concat()) {
+                Ok(rows) if rows.is_empty() => done.push(*number),
+                Ok(rows) => tell(&mut self.streams, Told { to: wanted.address, news: News::Rows { index: 0, rows } }),
+                Err(error) => self.feeds.end(*number, *unreadable(commands, snapshot.region.id, error)),
             }
         }
         for number in done {

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
-    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, KeyError, LockInfo, Op,
-    PessimisticRollbackRequest, ResolveLockRequest,
+    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, CleanupRequest, KeyError,
+    LockInfo, Op, PessimisticRollbackRequest, ResolveLockRequest,
 };
 use storage::mvcc::physical;
 
@@ -61,11 +61,33 @@ impl Port {
     pub async fn standing(&mut self, lock: &LockInfo, caller_start_ts: u64) -> Step<Standing> {
         self.desk().counters().met += 1;
         let current_ts = self.timestamp().await?;
+        // Clients that know only `Cleanup` cannot resolve an async commit, which a pessimistic lock may become.
+        if matches!(lock.lock_type(), Op::Put | Op::Del | Op::Lock) && !lock.use_async_commit && self.rng.chance(200) {
+            return self.clean_up(lock, current_ts).await;
+        }
         // Its client may not have come to the primary key yet. When its time is over it will not be allowed to any more.
         self.ask_primary(lock, caller_start_ts, current_ts, is_expired(lock, current_ts)).await
     }
 
-    /// The same at a time of the caller's choice.
+    /// Asks with `Cleanup`, as older clients do: it rolls the primary back, unless that has a live lock or a commit.
+    async fn clean_up(&mut self, lock: &LockInfo, current_ts: u64) -> Step<Standing> {
+        let (key, start_version) = (lock.primary_lock.clone(), lock.lock_version);
+        let request = CleanupRequest { key, start_version, current_ts, context: None };
+        let response = self.ask_for(&lock.primary_lock, request).await?;
+        self.desk().count_call("cleanup", if response.error.is_some() { "locked" } else { "ok" });
+        let fate = match (response.error, response.commit_version) {
+            (Some(error), _) => {
+                assert!(error.locked.is_some(), "invariant T-STATUS: Cleanup failed: {error:?}");
+                return Ok(Standing::Open { later: false });
+            }
+            (None, 0) => Fate::RolledBack,
+            (None, commit_ts) => Fate::Committed(commit_ts),
+        };
+        self.history().tell(start_version, fate);
+        Ok(Standing::Ended(fate))
+    }
+
+    /// Asks with `CheckTxnStatus`, at a time of the caller's choice.
     pub async fn ask_primary(
         &mut self,
         lock: &LockInfo,

@@ -12,6 +12,7 @@
 //! | `port.rs` | a client finds the right store |
 //! | `transaction.rs`, `reads.rs`, `queries.rs`, `requests.rs` | one transaction |
 //! | `pipelined.rs` | the commit of a pipelined transaction |
+//! | `force_lock.rs` | pessimistic locks that are acquired despite a conflict |
 //! | `sharing.rs` | the invariant of shared locks |
 //! | `locks.rs` | what a client does about the locks of others |
 //! | `own_client/` | programs that use this project's client, which is on trial here like the stores |
@@ -20,10 +21,13 @@
 //! | `finish.rs` | the last questions and checks |
 
 mod changes;
+#[cfg(test)]
+mod corruption_tests;
 mod deadlines;
 pub(crate) mod desk;
 mod events;
 mod finish;
+mod force_lock;
 mod future;
 mod locks;
 pub(crate) mod own_client;

@@ -183,6 +183,8 @@ impl Port {
                 return Ok(answer);
             }
             Some(Some(error)) => self.learn(region.id, error),
+            // All stores that it knows of may have been removed.
+            None if self.rng.chance(100) => self.regions.forget(region.id),
             None => self.regions.set_leader(region.id, None),
         }
         self.back_off().await?;

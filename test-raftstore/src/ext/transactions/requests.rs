@@ -56,6 +56,8 @@ pub struct Plan {
     pub wait_timeout: i64,
     /// What it does to each key.
     pub writes: BTreeMap<Bytes, Write>,
+    /// The `for_update_ts` of each lock that was acquired in the mode `ForceLock`.
+    pub forced: BTreeMap<Bytes, u64>,
 }
 
 /// The second phase for some keys.
@@ -103,6 +105,7 @@ impl Plan {
             pessimistic_actions: if is_pessimistic { vec![action; keys.len()] } else { Vec::new() },
             txn_size: self.writes.len() as u64,
             for_update_ts: self.for_update_ts,
+            for_update_ts_constraints: self.constraints(keys),
             min_commit_ts: self.min_commit_ts,
             use_async_commit: self.asks_for_less,
             try_one_pc: self.asks_for_less && keys.len() == self.writes.len(),

@@ -49,10 +49,19 @@ impl<'a> Transaction<'a> {
         port.history().begin(Record { client: port.client, start_ts, began, ..Record::default() });
         let ttl = *port.rng.pick(&[5, 50, 200, 1_000]).unwrap_or(&200);
         let min_commit_ts = if port.rng.chance(500) { start_ts + 1 } else { 0 };
-        let (primary, writes) = (Bytes::new(), BTreeMap::new());
+        let (primary, writes, forced) = Default::default();
         let (asks_for_less, wait_timeout) = (port.rng.chance(500), *port.rng.pick(&[-1, 20, 100]).unwrap_or(&-1));
-        let plan =
-            Plan { start_ts, ttl, min_commit_ts, primary, for_update_ts: 0, asks_for_less, wait_timeout, writes };
+        let plan = Plan {
+            start_ts,
+            ttl,
+            min_commit_ts,
+            primary,
+            for_update_ts: 0,
+            asks_for_less,
+            wait_timeout,
+            writes,
+            forced,
+        };
         Ok(Self { port, start_ts, plan, passed: Default::default() })
     }
 
@@ -92,6 +101,13 @@ impl<'a> Transaction<'a> {
             self.plan.primary = keys.first().cloned().unwrap_or_default();
         }
         keys.iter().for_each(|key| self.hold(key));
+        if keys.iter().all(|key| self.plan.writes[key] != Write::SharedLock) && self.port.rng.chance(300) {
+            let mut values = Vec::new();
+            for key in keys {
+                values.push(self.force_lock(key).await?);
+            }
+            return Ok(values);
+        }
         for _ in 0..PATIENCE {
             self.plan.for_update_ts = self.port.timestamp().await?;
             let plan = &self.plan;

@@ -25,7 +25,6 @@ pub(crate) mod write_order;
 use std::sync::Arc;
 
 use proto::raft_serverpb::PeerState;
-use raftstore::Engines;
 
 use self::metadata::check_restoring;
 use self::size::check_bound;
@@ -75,7 +74,7 @@ impl Simulation {
     pub(crate) fn check_applied_state(&mut self, store: u64) -> Result<(), Broken> {
         let states = self.check_regions(store)?;
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
-        let Engines { kv, raft } = &sim_store.engines;
+        let (kv, raft) = (&hooks::data_of(sim_store), &sim_store.engines.raft);
         // While a snapshot is being restored there is neither the old data nor the new.
         let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
         for region in whole.filter_map(|state| state.region.as_ref()) {

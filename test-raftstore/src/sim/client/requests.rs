@@ -171,6 +171,9 @@ impl Simulation {
         let Some(current) = current.filter(|current| current.call == call.call) else { return };
         let reply = match answer {
             StoreAnswer::Written(result) => written(result),
+            StoreAnswer::Read(Ok(view)) if hooks::meets_corruption(self, store, &current.operation, &view) => {
+                Reply::Retry { cause: "corrupted replica", leader: None, regions: Vec::new() }
+            }
             StoreAnswer::Read(result) => read(&current.operation, result),
             StoreAnswer::Admin | StoreAnswer::Untrue(_) => return,
             StoreAnswer::Dropped => Reply::InDoubt { cause: "connection broken" },

@@ -252,7 +252,7 @@ impl Simulation {
     fn on_fatal(&mut self, store: u64, stage: Stage, error: raftstore::Error) -> Result<(), Broken> {
         self.note("fatal", store, 0, vec![("stage", stage.name().into()), ("error", error.to_string().into())]);
         let struck = hooks::has_lost_power(self, store);
-        if !is_injected(&error) && !struck {
+        if !is_injected(&error) && !struck && !hooks::will_repair(self, store, &error) {
             let details = format!("store {store}: the {} stage failed: {error}", stage.name());
             return Err(Broken { kind: FailureKind::Contract, id: "STORE-ERROR", details });
         }

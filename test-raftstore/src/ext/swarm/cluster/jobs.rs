@@ -37,7 +37,6 @@ pub(super) struct Jobs {
     settings: Settings,
     /// By store and incarnation.
     started: BTreeMap<(u64, u64), AbortHandle>,
-    is_done: bool,
 }
 
 impl Jobs {
@@ -51,7 +50,7 @@ impl Jobs {
             // Each deletion of an expired key is then an entry of its own.
             settings = settings.max_entry_bytes(1);
         }
-        Self { run: run.clone(), settings, started: BTreeMap::new(), is_done: false }
+        Self { run: run.clone(), settings, started: BTreeMap::new() }
     }
 
     fn start(&mut self, sim: &mut Simulation, store: u64, incarnation: u64) {
@@ -71,7 +70,7 @@ impl Jobs {
         sim.stores.values().find_map(|store| {
             store.regions().iter().find_map(|region| {
                 let safe_point = safe_points.get(&proto::keyspace::of_region(region)).copied().unwrap_or(0);
-                let what = garbage_in(&store.engines.kv, region, safe_point)?;
+                let what = garbage_in(&store.intact_data(), region, safe_point)?;
                 Some(format!("region {} on store {} still has {what}", region.id, store.id))
             })
         })
@@ -92,7 +91,7 @@ fn garbage_in(kv: &SimDisk, region: &Region, safe_point: u64) -> Option<String> 
 
 impl Workload for Jobs {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
-        if self.is_done {
+        if self.run.are_jobs_done.get() {
             return Ok(());
         }
         for life in Vec::from_iter(sim.stores.values().map(|store| (store.id, store.incarnation))) {
@@ -100,15 +99,16 @@ impl Workload for Jobs {
                 self.start(sim, life.0, life.1);
             }
         }
-        self.is_done = sim.phase == RunPhase::Settling && self.leftover(sim).is_none();
-        if self.is_done {
+        if sim.phase == RunPhase::Settling && self.leftover(sim).is_none() {
+            self.run.are_jobs_done.set(true);
             self.started.values().for_each(AbortHandle::abort);
         }
         Ok(())
     }
 
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
-        (sim.phase == RunPhase::Settling && !self.is_done).then(|| ("L-JOBS", self.leftover(sim).unwrap_or_default()))
+        (sim.phase == RunPhase::Settling && !self.run.are_jobs_done.get())
+            .then(|| ("L-JOBS", self.leftover(sim).unwrap_or_default()))
     }
 }
 

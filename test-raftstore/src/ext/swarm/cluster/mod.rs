@@ -1,6 +1,7 @@
 //! The workloads that act on stores and the scheduler directly, instead of through a client.
 
 mod bandwidth;
+pub(super) mod bit_rot;
 mod common_cause;
 #[cfg(test)]
 mod false_alarms;
@@ -14,7 +15,9 @@ mod outage;
 mod region_check;
 mod scheduler_recovery;
 mod scheduling;
+pub(super) mod snapshot_requests;
 mod stalled_disks;
+pub(super) mod store_removal;
 mod wrong_clocks;
 
 use std::ops::RangeInclusive;
@@ -29,6 +32,7 @@ use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
 use crate::sim::driver::Simulation;
 use crate::sim::finish::RunPhase;
+use crate::sim::store::SimStore;
 use crate::view::PeerView;
 
 /// The workloads of a seed.
@@ -51,6 +55,9 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::RegionChecks => Box::new(region_check::RegionChecks::new(run, pace(feature, 10..=150))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
+            Feature::StoreRemoval => Box::new(store_removal::StoreRemoval::new(pace(feature, 100..=2_500))),
+            Feature::SnapshotRequests => Box::new(snapshot_requests::SnapshotRequests::new(pace(feature, 50..=500))),
+            Feature::BitRot => Box::new(bit_rot::BitRot::new(sim, run, pace(feature, 200..=2_500))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
             Feature::LostLog => Box::new(lost_log::LostLog::new(pace(feature, 500..=3_000))),
             Feature::CommonCause => Box::new(common_cause::CommonCause::new(pace(feature, 500..=3_500))),
@@ -112,7 +119,8 @@ pub(super) fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> b
 /// Whether every configuration that a running replica uses has a quorum of intact replicas without `store`.
 fn is_dispensable(sim: &Simulation, store: u64) -> bool {
     let mut corrupted = Vec::from_iter(replicas_in(sim, PeerState::Unavailable).into_iter().map(|(store, _)| store));
-    corrupted.extend(sim.stores.values().filter(|it| it.ext.damage.is_some()).map(|it| it.id));
+    let is_damaged = |store: &&SimStore| store.ext.damage.is_some() || store.unreadable_pairs().next().is_some();
+    corrupted.extend(sim.stores.values().filter(is_damaged).map(|it| it.id));
     let is_intact = |region: u64, voter: u64| {
         let host = sim.view.stores.get(&(region, voter));
         host.is_some_and(|host| *host != store && !corrupted.contains(host))
