@@ -5,7 +5,10 @@
 
 use std::{fs, path::Path};
 
-use super::partial::{self, Releases};
+use super::{
+    changes::Changes,
+    partial::{self, Releases},
+};
 use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
@@ -53,17 +56,25 @@ pub fn run(releases: &[String]) -> Result<()> {
         if let Some(limit) = limit.filter(|limit| size.written > **limit) {
             return Err(Error::TestsFailed(format!("release {name} exceeds its limit of {limit} lines")));
         }
-        if solved > 0 {
-            print!("{}", upgrade::run(&release, &work)?);
-        }
+        let changes = Changes::during(&work, || match solved {
+            0 => Ok(()),
+            _ => upgrade::run(&release, &work).map(|report| print!("{report}")),
+        })?;
         run("test ! -e lab/kept && cargo fmt --all --check")?;
         run("cargo check --quiet --locked --workspace --all-targets 2>&1 | (! grep .)")?;
         solve(&work, &markers, &projects[solved..])?;
         run("cargo fmt --all")?;
-        // The cluster tests of earlier projects have passed with all their seeds already.
         for (index, project) in projects.iter().enumerate() {
-            let seed = if index < solved && !project.cluster.is_empty() { " SEED=0" } else { "" };
-            run(&format!("make {}{seed}", project.make_target()))?;
+            if index >= solved {
+                run(&format!("make {}", project.make_target()))?;
+            } else if releases.last() == Some(name) || changes.affect(project, &work)? {
+                // Its cluster tests have passed with all their seeds already.
+                run(&format!(
+                    "make {}{}",
+                    project.make_target(),
+                    if project.cluster.is_empty() { "" } else { " SEED=0" }
+                ))?;
+            }
         }
         solved = projects.len();
         run("make help hint EXERCISE=1/raw::get")?;

@@ -14,6 +14,7 @@
 //!
 //! Invariants: no three consecutive lines of a solution remain anywhere, and the same tree gives the same files.
 
+mod changes;
 pub mod check;
 pub mod conditions;
 mod cuts;
