@@ -310,9 +310,9 @@ test-crash: $(benchmarked) ## kill and restart real processes under load, and ch
 	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) $(process_tests) crash:: bank::
 
 .PHONY: test-faults
-test-faults: $(benchmarked) ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=15 CASES=20000)
-	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,15) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 \
-	  TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
+test-faults: $(benchmarked) ## run the long fault tests: kills, full disks, 100 hostile clients, 300 migrating regions, fuzzed messages (ROUNDS=50 CASES=20000)
+	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,50) TINYKV_BANK_KILLS=$(call with_default,ROUNDS,50) \
+	  TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace --test={stores,suite,grpc,processes} -- \
 	  --include-ignored decoders:: strangers::
 

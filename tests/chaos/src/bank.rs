@@ -32,6 +32,11 @@ pub trait Transaction: Send {
     /// Reads keys at the start timestamp.
     fn read(&mut self, keys: &[Bytes]) -> impl Future<Output = Result<Values, Error>> + Send;
 
+    /// Like [`read`](Self::read), for sorted keys with no other key between them. A client with scans uses one.
+    fn scan(&mut self, keys: &[Bytes]) -> impl Future<Output = Result<Values, Error>> + Send {
+        self.read(keys)
+    }
+
     /// Reads keys that it will write. Also returns the timestamp of the read, which is later if it locks them.
     fn read_for_update(&mut self, keys: &[Bytes]) -> impl Future<Output = Result<(Values, u64), Error>> + Send {
         async { Ok((self.read(keys).await?, self.start_ts())) }
@@ -59,23 +64,27 @@ impl Load {
     /// Starts the bank workload.
     pub fn start_bank(&mut self, transactions: &impl Transactions) {
         let transfers = self.series("transfers", "transfers".to_owned(), Some(MAX_GAP));
+        let longest_pause = self.longest_pause(300);
         for id in 0..TELLERS {
             let teller = Client { id, transactions: transactions.clone(), worker: transfers.clone() };
             let (mut rng, mut accounts) = (self.rng(&format!("teller {id}")), keys());
+            // Each kind of transaction must recover by itself.
+            let own = self.series("tellers", format!("teller {id}"), None);
             self.spawn(async move {
                 loop {
-                    sleep(Duration::from_millis(rng.within(1..=300))).await;
+                    sleep(Duration::from_millis(rng.within(1..=longest_pause))).await;
                     rng.shuffle(&mut accounts);
-                    teller.worker.measure(teller.transfer(&accounts[..2], rng.within(1..=100) as i64)).await;
+                    let transfer = teller.transfer(&accounts[..2], rng.within(1..=100) as i64);
+                    teller.worker.measure(own.record(transfer)).await;
                 }
             });
         }
         let worker = self.series("audits", "audits".to_owned(), Some(MAX_GAP_BEHIND_LOCKS));
         let auditor = Client { id: TELLERS, transactions: transactions.clone(), worker };
         self.spawn(async move {
-            loop {
-                sleep(Duration::from_millis(300)).await;
-                auditor.worker.measure(auditor.audit()).await;
+            for scans in [false, true].into_iter().cycle() {
+                sleep(Duration::from_millis(longest_pause)).await;
+                auditor.worker.measure(auditor.audit(scans)).await;
             }
         });
     }
@@ -115,10 +124,11 @@ impl<T: Transactions> Client<T> {
         result.map(drop)
     }
 
-    async fn audit(&self) -> Result<(), Error> {
+    async fn audit(&self, scans: bool) -> Result<(), Error> {
         let (began, accounts) = (self.worker.shared.lock().transactions.stamp(), keys());
         let mut txn = self.transactions.begin(self.id).await?;
-        let (start_ts, found) = (txn.start_ts(), txn.read(&accounts).await?);
+        let (start_ts, found) =
+            (txn.start_ts(), if scans { txn.scan(&accounts).await? } else { txn.read(&accounts).await? });
         self.add(self.record(began, start_ts, reads(&accounts, &found, start_ts)));
         if !is_balanced(&found) {
             self.worker.violation("bank total", format!("the accounts do not sum to zero at {start_ts}: {found:?}"));

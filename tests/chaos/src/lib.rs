@@ -10,6 +10,7 @@ pub mod bank;
 pub mod diagnosis;
 mod feed;
 mod load;
+mod own_keys;
 mod page;
 pub mod register;
 mod report;

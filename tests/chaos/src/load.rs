@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub(crate) const MAX_GAP: Duration = Duration::from_secs(20);
 /// The same for readers that may then have to wait until an abandoned lock expires.
 pub(crate) const MAX_GAP_BEHIND_LOCKS: Duration = Duration::from_secs(40);
 /// How long the workloads may take to succeed again after the last fault.
-const FINAL_WAIT: Duration = Duration::from_secs(120);
+pub(crate) const FINAL_WAIT: Duration = Duration::from_secs(120);
 
 /// Why a request did not succeed.
 #[derive(Clone, Debug)]
@@ -52,6 +53,21 @@ pub(crate) struct Observations {
     violations: BTreeMap<&'static str, String>,
 }
 
+impl Observations {
+    /// A line for each series with fewer than `count` successes that began at `since` or later.
+    fn stuck(&self, since: Duration, count: usize) -> Vec<String> {
+        let has_progress = |series: &Series| {
+            let recent = series.successes().rev().take_while(|span| span.end >= since);
+            recent.filter(|span| span.start >= since).take(count).count() == count
+        };
+        let describe = |series: &Series| {
+            let error = series.last_error.as_deref().unwrap_or("none");
+            format!("{}: no progress after the last fault; last error: {error}", series.name)
+        };
+        self.series.iter().filter(|series| !has_progress(series)).map(describe).collect()
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Shared {
     started: Instant,
@@ -79,11 +95,15 @@ pub struct Worker {
 impl Worker {
     /// Runs a request, and records its latency and whether it succeeded.
     pub async fn measure<T, E: fmt::Display>(&self, request: impl Future<Output = Result<T, E>>) -> Option<T> {
+        self.record(request).await.ok()
+    }
+
+    pub(crate) async fn record<T, E: fmt::Display>(&self, request: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let start = self.shared.now();
         let result = request.await;
         let series = &mut self.shared.lock().series[self.series];
         series.samples.push(Sample { span: start..self.shared.now(), is_ok: result.is_ok() });
-        result.map_err(|error| series.last_error = Some(error.to_string())).ok()
+        result.inspect_err(|error| series.last_error = Some(error.to_string()))
     }
 
     /// Fails the run. The report shows the first violation of each rule.
@@ -93,21 +113,39 @@ impl Worker {
     }
 }
 
+pub(crate) type FinalRead = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+
 /// The running workloads. Dropping it cancels them.
 pub struct Load {
     pub(crate) shared: Shared,
     /// It outlives the other workers, until it has delivered their last commits.
     pub(crate) feed: JoinSet<()>,
     workers: JoinSet<()>,
+    /// They run when the workers have stopped.
+    pub(crate) final_reads: Vec<FinalRead>,
     faults: Vec<Fault>,
     seed: u64,
+    longest_pause: Duration,
+    longest_outage: Option<Duration>,
 }
 
 impl Load {
     /// A load without workloads. The seed decides the workers' choices, but not their timing.
     pub fn new(seed: u64) -> Self {
         let shared = Shared { started: Instant::now(), observations: Arc::default() };
-        Self { shared, feed: JoinSet::new(), workers: JoinSet::new(), faults: Vec::new(), seed }
+        let (feed, workers, final_reads, faults) = Default::default();
+        Self { shared, feed, workers, final_reads, faults, seed, longest_pause: Duration::MAX, longest_outage: None }
+    }
+
+    /// Shortens the workers' pauses, and replaces the limit of every gap in service. Call it before they start.
+    #[must_use]
+    pub fn with_limits(self, longest_pause: Duration, longest_outage: Duration) -> Self {
+        Self { longest_pause, longest_outage: Some(longest_outage), ..self }
+    }
+
+    /// The longest pause of a worker, in milliseconds.
+    pub(crate) fn longest_pause(&self, usual: u64) -> u64 {
+        self.longest_pause.as_millis().clamp(1, usual.into()) as u64
     }
 
     /// The time since the start.
@@ -126,7 +164,7 @@ impl Load {
     }
 
     pub(crate) fn series(&self, workload: &'static str, name: String, max_gap: Option<Duration>) -> Worker {
-        let series = &mut self.shared.lock().series;
+        let (series, max_gap) = (&mut self.shared.lock().series, max_gap.map(|it| self.longest_outage.unwrap_or(it)));
         series.push(Series { workload, name, max_gap, samples: Vec::new(), last_error: None });
         Worker { shared: self.shared.clone(), series: series.len() - 1 }
     }
@@ -141,22 +179,33 @@ impl Load {
         self.faults.push(Fault { kind: kind.to_owned(), detail, span });
     }
 
+    /// Waits until every workload has had `count` successes that began after this call.
+    ///
+    /// # Errors
+    /// A violation that a worker has reported; or a workload without progress, after two minutes.
+    pub async fn wait_for_progress(&self, count: usize) -> Result<(), String> {
+        let since = self.now();
+        self.wait_for(|observed| !observed.violations.is_empty() || observed.stuck(since, count).is_empty()).await;
+        let observed = self.shared.lock();
+        let violation = observed.violations.iter().next().map(|(rule, message)| format!("{rule}: {message}"));
+        violation.or_else(|| observed.stuck(since, count).into_iter().next()).map_or(Ok(()), Err)
+    }
+
     /// Waits until every workload has succeeded again, stops them, and checks what they have observed.
     pub async fn finish(mut self) -> Report {
         let healed = self.now();
-        let has_recovered = |series: &Series| series.successes().rev().any(|span| span.start >= healed);
-        self.wait_for(|observed| observed.series.iter().all(has_recovered)).await;
+        self.wait_for(|observed| observed.stuck(healed, 1).is_empty()).await;
+        let stuck = self.shared.lock().stuck(healed, 1);
         let end = self.now();
         let mut panics = cancel(&mut self.workers).await;
+        for read in std::mem::take(&mut self.final_reads) {
+            read().await;
+        }
         let last_ts = bank::last_timestamp(&self.shared.lock().transactions);
         self.wait_for(|observed| observed.feed.as_ref().is_none_or(|feed| feed.has_reached(last_ts))).await;
         panics.extend(cancel(&mut self.feed).await);
 
         let mut observed = std::mem::take(&mut *self.shared.lock());
-        let stuck = observed.series.iter().filter(|series| !has_recovered(series)).map(|series| {
-            let error = series.last_error.as_deref().unwrap_or("none");
-            format!("{}: no success after the last fault; last error: {error}", series.name)
-        });
         let problems: Vec<String> = panics.into_iter().chain(stuck).collect();
         let mut report = Report::new(self.seed, end, observed.series, self.faults);
         report.check_none("recovery", &problems, "every workload succeeded after the last fault");
@@ -178,7 +227,7 @@ impl Load {
     async fn wait_for(&self, condition: impl Fn(&Observations) -> bool) {
         let deadline = self.now() + FINAL_WAIT;
         while !condition(&self.shared.lock()) && self.now() < deadline {
-            sleep(Duration::from_millis(200)).await;
+            sleep(Duration::from_millis(20)).await;
         }
     }
 }

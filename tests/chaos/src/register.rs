@@ -21,7 +21,7 @@ pub trait Registers: Clone + Send + Sync + 'static {
     /// Whether [`execute`](Self::execute) also takes puts and deletes.
     const HAS_PLAIN_WRITES: bool = false;
 
-    /// Executes a get or a compare-and-swap. Its retries must not apply a write twice.
+    /// Executes an operation: for registers, a get or a compare-and-swap, whose retries must not apply a write twice.
     fn execute(&self, operation: Operation) -> impl Future<Output = Result<Answer, Error>> + Send;
 }
 
@@ -39,10 +39,10 @@ impl Load {
             for id in number * CLIENTS_PER_KEY..(number + 1) * CLIENTS_PER_KEY {
                 let client = Client { id, registers: registers.clone(), shared: self.shared.clone() };
                 let (key, reads, writes) = (Bytes::from(key.clone()), reads.clone(), writes.clone());
-                let mut rng = self.rng(&format!("register {id}"));
+                let (mut rng, longest_pause) = (self.rng(&format!("register {id}")), self.longest_pause(500));
                 self.spawn(async move {
                     for round in 0_u64.. {
-                        tokio::time::sleep(Duration::from_millis(rng.within(1..=500))).await;
+                        tokio::time::sleep(Duration::from_millis(rng.within(1..=longest_pause))).await;
                         let read = client.execute(Operation::Get { key: key.clone() });
                         if let Some(Answer::Value(expected)) = reads.measure(read).await
                             && id % CLIENTS_PER_KEY != 0
@@ -58,10 +58,10 @@ impl Load {
     }
 }
 
-struct Client<R> {
-    id: u64,
-    registers: R,
-    shared: Shared,
+pub(crate) struct Client<R> {
+    pub(crate) id: u64,
+    pub(crate) registers: R,
+    pub(crate) shared: Shared,
 }
 
 impl<R: Registers> Client<R> {
@@ -74,7 +74,7 @@ impl<R: Registers> Client<R> {
     }
 
     /// Executes an operation, and adds it to the history.
-    async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
+    pub(crate) async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
         let now = || VirtualTime::from_micros(self.shared.now().as_micros() as u64);
         let id = self.shared.lock().registers.invoke(self.id, operation.clone(), now());
         let result = self.registers.execute(operation).await;

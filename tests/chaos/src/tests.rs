@@ -14,6 +14,7 @@ use crate::{Answer, Batch, Error, Feed, Load, Operation, Registers, Report, Tran
 enum Fault {
     LosesResponses,
     LosesWrites,
+    ForgetsOldKeys,
     OneKeyIsDown,
     IgnoresConflicts,
     TearsCommits,
@@ -59,8 +60,20 @@ impl Registers for Memory {
     async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
         assert!(!self.reach().await.has(Fault::Panics), "a client's bug");
         let mut state = self.reach().await;
-        if state.has(Fault::OneKeyIsDown) && operation.key().unwrap() == "r3" {
+        if state.has(Fault::OneKeyIsDown) && operation.key().is_some_and(|key| key == "r3") {
             return Err(Error::Failed("no leader".into()));
+        }
+        if let Operation::Scan { start, end, limit } = operation {
+            let pairs = state.registers.range(start..end).take(limit);
+            return Ok(Answer::Pairs(pairs.map(|(key, value)| (key.clone(), value.clone())).collect()));
+        }
+        if let Operation::Put { key, value } = operation {
+            // Only the final read can notice this.
+            if state.has(Fault::ForgetsOldKeys) && key == "own/7/00001010" {
+                state.registers.remove(&b"own/7/00000900"[..]);
+            }
+            state.registers.insert(key, value);
+            return state.respond(Answer::Done);
         }
         let previous = state.registers.get(operation.key().unwrap()).cloned();
         let Operation::CompareAndSwap { key, expected, value } = operation else { return Ok(Answer::Value(previous)) };
@@ -133,6 +146,7 @@ impl Feed for Memory {
 async fn run(fault: Fault, seconds: u64) -> Report {
     let (memory, mut load) = (Memory::default(), Load::new(1));
     load.start_registers(&memory);
+    load.start_own_keys("own", &memory);
     load.start_feed(memory.clone());
     load.start_bank(&memory);
     memory.reach().await.fault = Some(fault);
@@ -180,6 +194,27 @@ async fn each_defect_fails_its_check() {
         let report = run(fault, seconds).await;
         assert!(!report.has_passed() && report.to_string().contains(expected), "{fault:?}:\n{report}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_final_read_finds_a_lost_key_on_any_page() {
+    for fault in [None, Some(Fault::ForgetsOldKeys)] {
+        let (memory, mut load) = (Memory::default(), Load::new(1).with_limits(Duration::ZERO, Duration::MAX));
+        memory.reach().await.fault = fault;
+        load.start_own_keys("own", &memory);
+        while !memory.reach().await.registers.contains_key(&b"own/7/00001010"[..]) {}
+        let report = load.finish().await;
+        assert_eq!(report.to_string().contains("FAILED   linearizability"), fault.is_some(), "{report}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn progress_is_required_of_every_workload() {
+    let (memory, mut load) = (Memory::default(), Load::new(1));
+    load.start_registers(&memory);
+    assert_eq!(load.wait_for_progress(3).await, Ok(()));
+    memory.reach().await.fault = Some(Fault::OneKeyIsDown);
+    assert!(load.wait_for_progress(1).await.unwrap_err().starts_with("reads of r3: no progress"));
 }
 
 #[tokio::test(start_paused = true)]

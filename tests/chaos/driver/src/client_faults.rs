@@ -15,8 +15,7 @@ use test_cluster::proxy::{Direction, Proxy};
 use test_cluster::{Cluster, rpc};
 use tokio::time::sleep;
 
-use crate::Result;
-use crate::database::Database;
+use crate::{Result, connect};
 
 const LOSS_BURSTS: usize = 4;
 /// Together, the responses exceed a stream's window.
@@ -38,7 +37,7 @@ pub async fn lose_packets(proxy: &Proxy, rng: &mut SeededRng) {
 /// Sends large reads and contended writes for all accounts, and reads no response while the result exists. A frozen
 /// client does not respond to pings either.
 pub async fn stall(cluster: &Cluster, is_frozen: bool) -> Result<Vec<Box<dyn Any>>> {
-    let (client, mut stalled) = (Database::connect(cluster).await?.0, Vec::<Box<dyn Any>>::new());
+    let (client, mut stalled) = (connect(cluster).await?, Vec::<Box<dyn Any>>::new());
     for account in bank::keys() {
         // As a raw key, the encoding is in the account's region.
         let key = encode_bound(&account);

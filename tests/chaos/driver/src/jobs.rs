@@ -10,10 +10,9 @@ use client::{CallError, Client, Mode};
 use test_cluster::{Cluster, Options, rpc};
 use tokio::time::sleep;
 
-use crate::Result;
-use crate::database::Database;
 use crate::testbed::Testbed;
 use crate::tools::Tools;
+use crate::{Result, connect};
 
 /// Less than a clock jump.
 const TTL_SECONDS: u64 = 3600;
@@ -176,7 +175,7 @@ pub async fn restore(tools: &Tools, source: &Client) -> Result<String> {
     }
     let target = Cluster::start_with(Options::default()).await;
     Tools::new(&target).run("tinykv", &["restore", &backups(tools)]).await?;
-    let restored = Database::connect(&target).await?.0.transactions().snapshot().await?.batch_get(bank::keys()).await?;
+    let restored = connect(&target).await?.transactions().snapshot().await?.batch_get(bank::keys()).await?;
     if restored != expected || restored.is_empty() || !bank::is_balanced(&restored) {
         return Err(format!("the restored accounts are {restored:?}, and the cluster's are {expected:?}").into());
     }

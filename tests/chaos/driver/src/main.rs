@@ -4,7 +4,6 @@
 //! Invariant: every process, mount and file belongs to a value on the stack, so cancelling the run cleans up.
 
 mod client_faults;
-mod database;
 mod disk;
 mod faults;
 mod jobs;
@@ -17,10 +16,12 @@ use std::panic::AssertUnwindSafe;
 use std::process::ExitCode;
 
 use chaos::{Load, Report};
+use chaos_driver::Database;
+use client::Client;
 use futures_util::FutureExt;
+use test_cluster::Cluster;
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::database::Database;
 use self::faults::Kind;
 use self::settings::Settings;
 use self::testbed::Testbed;
@@ -67,12 +68,13 @@ async fn run(settings: &Settings) -> Result<bool> {
     if let Err(error) = checked(start(&mut testbed)).await {
         return Err(format!("{error}; the logs are in {}", settings.out.display()).into());
     }
-    let database = Database::connect(&testbed.cluster).await?;
+    let client = connect(&testbed.cluster).await?;
+    let database = Database::new(client.clone());
     let mut load = Load::new(settings.seed);
     load.start_feed(database.feed().await?);
     load.start_bank(&database);
     load.start_registers(&database);
-    jobs::start(&mut load, &database.0, &testbed);
+    jobs::start(&mut load, &client, &testbed);
 
     let mut injected = Vec::new();
     let outcome = checked(faults::run(&mut testbed, &mut load, &kinds, settings.duration, &mut injected)).await;
@@ -80,7 +82,7 @@ async fn run(settings: &Settings) -> Result<bool> {
     let mut report = load.finish().await;
     report.check("faults", outcome);
     report.check_no_errors_during(&[Kind::Kill, Kind::Pause, Kind::UnreadStream, Kind::FrozenClient].map(Kind::name));
-    check_cluster(&mut testbed, &database, &mut report).await;
+    check_cluster(&mut testbed, &client, &mut report).await;
     for kind in Kind::ALL.into_iter().filter(|kind| !injected.contains(kind)) {
         let reason = if settings.kinds.contains(&kind) { "the run ended before its turn" } else { "not in ONLY" };
         report.not_run(kind.name(), testbed.obstacle(kind).unwrap_or(reason));
@@ -91,19 +93,24 @@ async fn run(settings: &Settings) -> Result<bool> {
     Ok(report.has_passed())
 }
 
+/// A client with the default timeouts.
+async fn connect(cluster: &Cluster) -> Result<Client> {
+    Ok(Client::connect(cluster.scheduler_addrs(), slog::Logger::root(slog::Discard, slog::o!())).await?)
+}
+
 async fn start(testbed: &mut Testbed) -> Result<()> {
     testbed.cluster.start_members().await;
     testbed.check_preload()?;
     operator::wait_until_healthy(testbed).await
 }
 
-async fn check_cluster(testbed: &mut Testbed, database: &Database, report: &mut Report) {
+async fn check_cluster(testbed: &mut Testbed, client: &Client, report: &mut Report) {
     if testbed.has_health_commands {
         report.check("replicas", checked(operator::compare_replicas(testbed)).await);
     } else {
         report.not_run("health and replicas", "these programs have no `health` or `region check`");
     }
-    report.check("restore", checked(jobs::restore(&testbed.tools, &database.0)).await);
+    report.check("restore", checked(jobs::restore(&testbed.tools, client)).await);
     report.check_none("processes", &testbed.crashes(), "none panicked, and none exited without a cause");
 }
 

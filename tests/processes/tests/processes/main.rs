@@ -15,7 +15,7 @@
 //! | `transactions` | the transactions of that crate's other client |
 //! | `contention` | transactions that are committed at once, wait for each other and block each other, at several stores |
 //! | `in_memory_locks` | keys that are locked while their leader hands over, or is killed |
-//! | `bank` | these transactions while stores are killed |
+//! | `bank` | both clients' transactions while stores are killed |
 //! | `availability` | the loss of a leader, an orderly stop, a scheduler that is away |
 //! | `reads` | reads under a lease, and a leader that sleeps through the end of its own |
 //! | `crash` | rounds of SIGKILL under load: nothing acknowledged is lost, and the stores agree |

@@ -1,7 +1,6 @@
 //! Regions of a running cluster merge, by request and because they have become small, while clients go on.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::{Mode, TxnClient};
@@ -10,10 +9,10 @@ use test_cluster::ctl::{ctl, run, tool};
 use test_cluster::wait::{wait_true, wait_until};
 use test_cluster::{Cluster, Options, TIMEOUT};
 
-use crate::bank;
 use crate::change_feed::Replica;
 use crate::disk_space::{disk_use, fill, wait_until_empty};
 use crate::own_client::one_store;
+use crate::workload::{Traffic, official_account};
 
 const BOUND: Duration = Duration::from_secs(180);
 const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"768KiB\"\nregion-split-size = \"256KiB\"\n\
@@ -101,10 +100,8 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     let mut cluster = Cluster::start_with(options).await;
     let client = cluster.client().await;
     let mut replica = Replica::new(&client).await;
-    let bank = Arc::new(cluster.txn_client().await);
-    bank::open(&bank).await;
-    for account in ["account/2", "account/4", "account/6"] {
-        run(&cluster, &["region", "split", "--txn", account]);
+    for account in [4, 8, 12].map(official_account) {
+        run(&cluster, &["region", "split", "--txn", &account]);
     }
     let (raw, txns) = (client.raw(), client.transactions());
     let (official, empty_bytes) = (cluster.raw_client().await, disk_use(&cluster));
@@ -122,25 +119,12 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     let mut replica = Replica::new(&client).await;
     replica.data = txns.snapshot_at(replica.resolved).scan(..).try_collect().await.expect("scan");
 
-    let stop = Arc::new(AtomicBool::new(false));
-    let done = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
-    let mover = |mover: usize| {
-        let (bank, stop, done) = (bank.clone(), stop.clone(), done.clone());
-        tokio::spawn(async move {
-            let mut round = 0;
-            while !stop.load(Ordering::SeqCst) {
-                done[mover].fetch_add(u64::from(bank::transfer(&bank, mover, round).await), Ordering::SeqCst);
-                // In equal steps, the optimistic mover would conflict with the other one every time.
-                round += 1 + 2 * mover;
-            }
-        })
-    };
-    let movers = [mover(0), mover(1)];
+    let (stop, mut traffic) = (AtomicBool::new(false), Traffic::new(Duration::from_millis(5), BOUND));
+    traffic.start_official_bank(&cluster);
     run(&cluster, &["scheduler", "set", "split-merge-interval-seconds", "1"]);
     let check = async {
         while !stop.load(Ordering::SeqCst) {
             replica.catch_up().await;
-            assert_eq!(bank::total(&bank).await, bank::MONEY);
         }
     };
     // The versions that the bank writes fill regions of their own, so only the emptied ranges count.
@@ -154,19 +138,12 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
         wait_true("the disk space to return", BOUND, || disk_use(&cluster) < empty_bytes + full_bytes / 10).await;
         eprintln!("regions: {full_regions} when full, {} now", cluster.regions().await.len());
         eprintln!("bytes: {empty_bytes} when empty, {full_bytes} when full, {} now", disk_use(&cluster));
-        let counts = || done.each_ref().map(|count| count.load(Ordering::SeqCst));
-        let before = counts();
-        let all_go_on = || counts().iter().zip(before).all(|(now, before)| *now >= before + 20);
-        wait_true("transfers of both kinds after the merges", BOUND, all_go_on).await;
-        eprintln!("transfers: {before:?} during the merges, {:?} in all", counts());
+        traffic.wait_for_progress(20).await;
         stop.store(true, Ordering::SeqCst);
     };
     tokio::join!(check, merge);
-    for mover in movers {
-        mover.await.expect("a mover has panicked");
-    }
+    traffic.finish().await;
     replica.catch_up().await;
-    assert_eq!(bank::total(&bank).await, bank::MONEY);
     wait_until_empty(&cluster).await;
     assert_eq!(raw.scan(..).try_collect::<Vec<_>>().await.expect("raw scan"), []);
     // In the cluster's last region, this scan would return the pair again and again.

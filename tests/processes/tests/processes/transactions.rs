@@ -1,6 +1,8 @@
 //! The official `tikv-client` crate's transactions against a cluster of real processes: what one of them does, what several do to each other, and
 //! what is left of one whose client is gone.
 
+use std::time::Duration;
+
 use proto::kvrpcpb::{Mutation, Op, PrewriteRequest};
 use serde_json::Value;
 use test_cluster::clients::{begin, begin_pessimistic, optimistic, pessimistic};
@@ -9,7 +11,7 @@ use test_cluster::limits::strict_bound;
 use test_cluster::{Cluster, rpc};
 use tikv_client::{Key, Timestamp, TimestampExt, TransactionClient};
 
-use crate::bank;
+use crate::workload::{Traffic, official_account};
 
 pub(crate) fn key(text: impl AsRef<str>) -> Key {
     Key::from(text.as_ref().as_bytes().to_vec())
@@ -32,11 +34,11 @@ async fn every_kind_of_transaction() {
     let ends: Vec<&Value> = ends.collect();
     assert_eq!(ends, ["only locked the key", "wrote first", "wrote new", "wrote c"], "{history}");
     // From here on transactions span regions.
-    run(&cluster, &["region", "split", "--txn", "account/4"]);
+    run(&cluster, &["region", "split", "--txn", &official_account(8)]);
     run(&cluster, &["region", "split", "--txn", "many/2"]);
     many_keys(&client).await;
     a_client_that_is_gone(&cluster, &client).await;
-    money_is_neither_made_nor_lost(&client).await;
+    money_is_neither_made_nor_lost(&cluster).await;
     beside_raw_data(&cluster, &client).await;
     cluster.assert_running();
 }
@@ -147,23 +149,12 @@ async fn a_client_that_is_gone(cluster: &Cluster, client: &TransactionClient) {
     .expect("locks that nobody holds are settled");
 }
 
-/// With nobody killed; see [`bank`] for the rest.
-async fn money_is_neither_made_nor_lost(client: &TransactionClient) {
-    bank::open(client).await;
-    let movers = (0..6).map(|mover| async move {
-        let mut done = 0;
-        for round in 0..20 {
-            done += u32::from(bank::transfer(client, mover, round).await);
-        }
-        done
-    });
-    let auditor = async {
-        for _ in 0..20 {
-            assert_eq!(bank::total(client).await, bank::MONEY);
-        }
-    };
-    let (done, ()) = futures_util::future::join(futures_util::future::join_all(movers), auditor).await;
-    assert!(done.iter().sum::<u32>() > 0, "some transfer must succeed: {done:?}");
+/// Without kills, which `bank.rs` adds.
+async fn money_is_neither_made_nor_lost(cluster: &Cluster) {
+    let mut traffic = Traffic::new(Duration::from_millis(1), strict_bound(30));
+    traffic.start_official_bank(cluster);
+    traffic.wait_for_progress(20).await;
+    traffic.finish().await;
 }
 
 async fn beside_raw_data(cluster: &Cluster, client: &TransactionClient) {

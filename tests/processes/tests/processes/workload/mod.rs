@@ -1,142 +1,86 @@
-//! Writers for the crash test: unique values, a record of what was acknowledged, and the check of what is left.
+//! The workloads of the crate `chaos`, as the process tests run them. A test adds only its schedule of faults.
 //!
-//! **Own keys** have one writer, which writes growing numbers. When the outcome of a write is unknown (an error, or an
-//! answer so late that the client has asked twice), the writer never touches that key again: the request may still take
-//! effect later. So the final value of a key must be exactly the last acknowledged one, or the one unknown after it.
-//!
-//! **Shared keys** have many writers. Every write is recorded with its start and, if it was acknowledged, its end. The final
-//! value must be of a write that no acknowledged write followed entirely: that is linearizability of the last read.
+//! Invariant: a test passes only if [`Traffic::finish`] accepts the whole histories.
 
-#![expect(clippy::disallowed_methods, reason = "a writer records a timeout as an unknown outcome")]
+mod etcd;
+mod official;
 
-pub mod own;
-pub mod shared;
+use std::time::Duration;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use chaos::Load;
+use chaos_driver::Database;
+use test_cluster::Cluster;
 
-use tikv_client::RawClient;
+use self::official::{OfficialRaw, OfficialTransactions};
 
-use own::OwnKeys;
-use shared::SharedWrites;
-
-/// The official client's deadline for one RPC is 2 s; a call that took this long may have sent its request twice.
-const MAYBE_SENT_TWICE: Duration = Duration::from_millis(1900);
-/// Errors in a row after which a writer connects again: the client keeps a dead store's region in its cache when it never
-/// had a connection to that store.
-const ERRORS_UNTIL_RECONNECT: u32 = 3;
-/// Keys shared by all writers.
-const SHARED_KEYS: u64 = 4;
-
-/// Counters that the test watches while the writers run.
-#[derive(Default)]
-pub struct Progress {
-    pub stop: AtomicBool,
-    pub acknowledged: AtomicU64,
-    pub unknown: AtomicU64,
-    pub reads: AtomicU64,
+/// The key of an account in the bank of `tikv-client`.
+pub fn official_account(number: usize) -> String {
+    let keys = chaos::bank::keys();
+    format!("{}{}", official::PREFIX, keys[number % keys.len()].escape_ascii())
 }
 
-/// How one write ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// Acknowledged at once: it has taken effect, once.
-    Acknowledged,
-    /// Acknowledged, but a second copy of the request may still be on its way.
-    AcknowledgedLate,
-    /// It may have taken effect, or may later, or never.
-    Unknown,
+/// Running workloads. Each has a load of its own, because a load has at most one bank.
+pub struct Traffic {
+    loads: Vec<Load>,
+    longest_pause: Duration,
+    longest_outage: Duration,
 }
 
-/// What one writer leaves behind for the check.
-pub struct Record {
-    pub own: OwnKeys,
-    pub shared: SharedWrites,
-}
-
-/// One writer: writes own and shared keys by turns and reads own keys back until told to stop.
-pub struct Writer {
-    number: usize,
-    scheduler: String,
-    client: RawClient,
-    errors: u32,
-    progress: Arc<Progress>,
-}
-
-impl Writer {
-    /// A writer with a connection of its own.
-    pub fn new(number: usize, scheduler: &str, client: RawClient, progress: Arc<Progress>) -> Self {
-        Writer { number, scheduler: scheduler.to_owned(), client, errors: 0, progress }
+impl Traffic {
+    /// Its workers will pause for at most `longest_pause`, and must succeed within `longest_outage`.
+    pub fn new(longest_pause: Duration, longest_outage: Duration) -> Self {
+        Self { loads: Vec::new(), longest_pause, longest_outage }
     }
 
-    /// Writes until `progress.stop`. Panics when a read contradicts an acknowledged write.
-    pub async fn run(mut self) -> Record {
-        let mut record = Record { own: OwnKeys::new(self.number), shared: SharedWrites::default() };
-        let mut turn = 0u64;
-        while !self.progress.stop.load(Ordering::SeqCst) {
-            turn += 1;
-            match turn % 8 {
-                0 => self.read_own(&record.own, turn).await,
-                3 => self.write_shared(&mut record.shared, turn).await,
-                _ => self.write_own(&mut record.own, turn).await,
-            }
-        }
-        record
+    fn add_load(&mut self) -> &mut Load {
+        let load = Load::new(self.loads.len() as u64).with_limits(self.longest_pause, self.longest_outage);
+        self.loads.push(load);
+        self.loads.last_mut().expect("the new load")
     }
 
-    async fn write_own(&mut self, own: &mut OwnKeys, turn: u64) {
-        let write = own.next_write(turn);
-        let outcome = self.put(write.key(), write.value()).await;
-        own.record(write, outcome);
+    /// Registers with many writers, through the crate `client`.
+    pub fn start_registers(&mut self, database: &Database) {
+        self.add_load().start_registers(database);
     }
 
-    async fn write_shared(&mut self, shared: &mut SharedWrites, turn: u64) {
-        let key = shared::key((turn / 8) % SHARED_KEYS);
-        let value = shared::value(self.number, turn);
-        let start = Instant::now();
-        let outcome = self.put(key.clone(), value.clone()).await;
-        shared.record(key, value, start, outcome);
+    /// Keys with one writer, through the crate `client`.
+    pub fn start_own_keys(&mut self, database: &Database) {
+        self.add_load().start_own_keys("raw", database);
     }
 
-    async fn read_own(&mut self, own: &OwnKeys, turn: u64) {
-        let Some((key, expected)) = own.settled(turn) else { return };
-        match self.client.get(key.clone()).await {
-            Ok(found) => {
-                self.errors = 0;
-                self.progress.reads.fetch_add(1, Ordering::SeqCst);
-                let name = String::from_utf8_lossy(&key).into_owned();
-                assert_eq!(found, Some(expected), "{name}: a read contradicts the last acknowledged write");
-            }
-            Err(_) => self.after_error().await,
-        }
+    /// A bank and its change feed, through the crate `client`.
+    pub async fn start_bank(&mut self, database: &Database) {
+        let (feed, load) = (database.feed().await.expect("a change feed"), self.add_load());
+        load.start_feed(feed);
+        load.start_bank(database);
     }
 
-    async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Outcome {
-        let start = Instant::now();
-        let answer = self.client.put(key, value).await;
-        let late = start.elapsed() >= MAYBE_SENT_TWICE;
-        match answer {
-            Ok(()) => {
-                self.errors = 0;
-                self.progress.acknowledged.fetch_add(1, Ordering::SeqCst);
-                if late { Outcome::AcknowledgedLate } else { Outcome::Acknowledged }
-            }
-            Err(_) => {
-                self.progress.unknown.fetch_add(1, Ordering::SeqCst);
-                self.after_error().await;
-                Outcome::Unknown
-            }
-        }
+    /// Keys with one writer, through `tikv-client`.
+    pub fn start_official_keys(&mut self, cluster: &Cluster) {
+        self.add_load().start_own_keys("official", &OfficialRaw::new(cluster.scheduler_addrs()));
     }
 
-    async fn after_error(&mut self) {
-        self.errors += 1;
-        if self.errors >= ERRORS_UNTIL_RECONNECT {
-            if let Ok(client) = RawClient::new(vec![self.scheduler.clone()]).await {
-                self.client = client;
-            }
-            self.errors = 0;
-        }
+    /// A bank through `tikv-client`.
+    pub fn start_official_bank(&mut self, cluster: &Cluster) {
+        self.add_load().start_bank(&OfficialTransactions::new(cluster.scheduler_addrs()));
+    }
+
+    /// Keys with one writer, through the schedulers' etcd API.
+    pub fn start_etcd_keys(&mut self, cluster: &Cluster) {
+        let client = etcd::Etcd::new(cluster.scheduler_addrs(), self.longest_outage);
+        self.add_load().start_own_keys("etcd", &client);
+    }
+
+    /// Waits until every workload has `count` more successes.
+    pub async fn wait_for_progress(&self, count: usize) {
+        let waits = self.loads.iter().map(|load| load.wait_for_progress(count));
+        futures_util::future::try_join_all(waits).await.unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Stops the workloads, and checks their histories.
+    pub async fn finish(self) {
+        let reports = futures_util::future::join_all(self.loads.into_iter().map(Load::finish)).await;
+        reports.iter().for_each(|report| eprintln!("{report}"));
+        assert!(reports.iter().all(chaos::Report::has_passed), "a workload has failed: see above");
     }
 }

@@ -10,9 +10,8 @@ use test_cluster::Cluster;
 use test_cluster::rpc::Located;
 use test_cluster::wait::wait_until;
 
-use super::load::Load;
-use super::workers::only_undetermined;
-use super::{BOUND, Release, Version, bank, store_id};
+use super::{BOUND, Release, Version, store_id};
+use crate::workload::Traffic;
 
 const DEADLOCK_KEYS: [&str; 2] = ["lock/a", "lock/z"];
 const GARBAGE_KEY: &str = "garbage";
@@ -30,9 +29,10 @@ pub async fn prepare(release: Release, cluster: &Cluster) {
 }
 
 /// Runs the exchanges of one state of the upgrade.
-pub async fn run_all(release: Release, cluster: &Cluster, client: &Client, load: &Load, step: usize) {
+pub async fn run_all(release: Release, cluster: &Cluster, client: &Client, traffic: &Traffic, step: usize) {
     for (turn, (from, to)) in [(0, 2), (2, 0)].into_iter().enumerate() {
-        let (ctl, key) = (ctl_of(release, step + turn), bank::account((2 * step + turn + 1) as u64));
+        let account = &chaos::bank::keys()[2 * step + turn + 1];
+        let (ctl, key) = (ctl_of(release, step + turn), account.escape_ascii().to_string());
         lead(cluster, ctl, &key, from).await;
         split(cluster, ctl, &key).await;
         replace_peer(cluster, ctl, &key, from, to).await;
@@ -45,7 +45,7 @@ pub async fn run_all(release: Release, cluster: &Cluster, client: &Client, load:
             lead(cluster, ctl, key, store).await;
         }
         deadlock(client).await;
-        load.wait_for_progress().await;
+        traffic.wait_for_progress(1).await;
         for command in [&["status"][..], &["store", "list"], &["scheduler", "member", "list"], &["gc", "status"]] {
             ctl.ctl(cluster, command).await;
         }
@@ -159,7 +159,10 @@ impl Garbage {
         for value in ["first", "second"] {
             wait_until("a write", BOUND, || async {
                 let put = transactions.transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put(GARBAGE_KEY, value)));
-                put.await.map_err(only_undetermined)
+                put.await.map_err(|error| match error {
+                    CallError::Undetermined(reason) => reason,
+                    other => panic!("a write failed: {other}"),
+                })
             })
             .await;
         }

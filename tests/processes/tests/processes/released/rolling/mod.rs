@@ -2,19 +2,15 @@
 //!
 //! `TINYKV_RELEASED_PROGRAMS` has a directory with the programs of each; `scripts/released.sh` builds them.
 
-#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
-
-mod bank;
 mod exchanges;
 mod features;
-mod load;
 mod way_back;
-mod workers;
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use chaos_driver::Database;
 use client::Client;
 use slog::{Discard, Logger, o};
 use test_cluster::process::program;
@@ -23,7 +19,7 @@ use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Member, Options};
 
 use super::versions::Release;
-use load::Load;
+use crate::workload::Traffic;
 
 /// The limit of every wait. It only has to end a test that is stuck.
 const BOUND: Duration = Duration::from_secs(120);
@@ -84,6 +80,20 @@ async fn connect(cluster: &Cluster) -> Client {
     client.expect("connect to the schedulers")
 }
 
+/// Starts every workload. Their pauses limit the load, so that the test also runs on two cores.
+async fn start_traffic(cluster: &Cluster) -> Traffic {
+    let database = Database::that_must_be_served(connect(cluster).await);
+    let mut traffic = Traffic::new(Duration::from_millis(200), BOUND);
+    traffic.start_bank(&database).await;
+    traffic.start_registers(&database);
+    traffic.start_own_keys(&database);
+    traffic.start_official_bank(cluster);
+    traffic.start_official_keys(cluster);
+    traffic.start_etcd_keys(cluster);
+    traffic.wait_for_progress(1).await;
+    traffic
+}
+
 async fn store_id(cluster: &Cluster, number: usize) -> u64 {
     let status = wait_until("a store's status", BOUND, || http_get(cluster.status_addr(number), "/status")).await;
     serde_json::from_str::<serde_json::Value>(&status).expect("JSON")["store_id"].as_u64().expect("a store id")
@@ -132,8 +142,7 @@ async fn roll(release: Release, schedulers: usize, arrange: fn(&mut [Member])) -
     let mut cluster = Cluster::start_from(&released_programs(release), options(schedulers)).await;
     let client = connect(&cluster).await;
     exchanges::prepare(release, &cluster).await;
-    let load = Load::start(&cluster).await;
-    load.wait_for_progress().await;
+    let traffic = start_traffic(&cluster).await;
 
     let mut members = cluster.members();
     arrange(&mut members);
@@ -142,8 +151,8 @@ async fn roll(release: Release, schedulers: usize, arrange: fn(&mut [Member])) -
         let garbage = exchanges::Garbage::write(&client).await;
         upgrade(&mut cluster, *member).await;
         let_the_majority_lead(&mut cluster).await;
-        load.wait_for_progress().await;
-        exchanges::run_all(release, &cluster, &client, &load, step).await;
+        traffic.wait_for_progress(1).await;
+        exchanges::run_all(release, &cluster, &client, &traffic, step).await;
         garbage.collect(release, &cluster, &client, step).await;
         match step + 1 < members.len() {
             true => features::assert_off(release, &cluster, &client).await,
@@ -151,8 +160,7 @@ async fn roll(release: Release, schedulers: usize, arrange: fn(&mut [Member])) -
         }
         cluster.assert_running();
     }
-    load.wait_for_progress().await;
-    load.finish().await;
+    traffic.finish().await;
     cluster
 }
 

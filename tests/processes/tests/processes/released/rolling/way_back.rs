@@ -9,10 +9,9 @@ use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Member};
 
 use super::features::{wait_for_current_format, wait_for_no_problem};
-use super::load::Load;
 use super::{
-    BOUND, Release, Version, assert_equal_replicas, connect, exchanges, options, released_programs, start, stop,
-    store_id, upgrade,
+    BOUND, Release, Version, assert_equal_replicas, connect, exchanges, options, released_programs, start,
+    start_traffic, stop, store_id, upgrade,
 };
 
 const STORE: Member = Member::Store(2);
@@ -86,17 +85,17 @@ pub async fn is_open_within_a_format(release: Release) {
     let released = released_programs(release);
     let mut cluster = Cluster::start_from(&released, options(3)).await;
     exchanges::prepare(release, &cluster).await;
-    let load = Load::start(&cluster).await;
+    let traffic = start_traffic(&cluster).await;
     for programs in [None, Some(released.as_path())] {
         for member in cluster.members() {
             stop(&mut cluster, member).await;
             cluster.set_programs(member, programs);
             cluster.start_member(member).await;
             wait_until(&format!("{member:?} to be ready"), BOUND, || cluster.probe_ready(member)).await;
-            load.wait_for_progress().await;
+            traffic.wait_for_progress(1).await;
         }
     }
-    load.finish().await;
+    traffic.finish().await;
     assert_equal_replicas(cluster).await;
 }
 
