@@ -32,6 +32,7 @@ fn lock(cluster: &mut Cluster, leader: u64, key: &'static str) {
         primary_lock: key.into(),
         start_version: 5,
         for_update_ts: 5,
+        min_commit_ts: 1,
         ..Default::default()
     };
     let store = TxnStore::new(RaftStorage::new(router), Limits::default());

@@ -262,6 +262,7 @@ fn the_merged_region_has_the_in_memory_locks_of_both() {
             primary_lock: key.into(),
             start_version: 5,
             for_update_ts: 5,
+            min_commit_ts: 1,
             ..Default::default()
         };
         let (context, leader) = (pair.context(&region), pair.leader);
@@ -349,6 +350,7 @@ fn no_lock_is_granted_after_prepare_merge_is_proposed() {
         primary_lock: "a".into(),
         start_version: 5,
         for_update_ts: 5,
+        min_commit_ts: 1,
         ..Default::default()
     };
     assert_eq!(pair.run(transactions.run(&context, lock("a"), &Unlimited)).region_error, None);

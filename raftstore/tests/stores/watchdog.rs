@@ -144,6 +144,7 @@ fn lock(ts: u64) -> PessimisticLockRequest {
         primary_lock: "l".into(),
         start_version: ts,
         for_update_ts: ts,
+        min_commit_ts: 1,
         ..Default::default()
     }
 }

@@ -207,7 +207,8 @@ pub(crate) fn before_write<S: AnyStorage>(
         #[cfg(not(core_only))]
         _release: ext.waits.release(changes),
     };
-    if plan.kind == CommandKind::PessimisticLock && ext.in_memory_locks.keep(ctx, changes) {
+    let may_keep = plan.kind == CommandKind::PessimisticLock && !plan.ext.must_replicate_locks;
+    if may_keep && ext.in_memory_locks.keep(ctx, changes) {
         return None;
     }
     #[cfg(not(core_only))]

@@ -1,6 +1,7 @@
 //! Pessimistic locks that a region's leader keeps only in memory, so that locking waits for no quorum or disk.
 //!
-//! Losing such a lock is safe: the prewrite then checks for a write conflict.
+//! Losing such a lock is safe: the prewrite then checks for a write conflict. A client that would acquire it again
+//! unawares gets replicated locks; see `options.rs`.
 //!
 //! | event | effect |
 //! |---|---|

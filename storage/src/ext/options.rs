@@ -21,6 +21,8 @@ pub struct Options {
     pub shared_keys: Vec<Bytes>,
     /// The name of its feature, if that writes records of data format 2.
     pub feature: Option<&'static str>,
+    /// Whether its pessimistic locks must not stay in the leader's memory.
+    pub(crate) must_replicate_locks: bool,
     /// Whether it is the only write request of its transaction, so that delaying it blocks no other.
     #[cfg(not(core_only))]
     pub(crate) holds_no_locks: bool,
@@ -62,6 +64,10 @@ impl Options {
         });
         let shared = request.mutations.iter().filter(|mutation| is_shared(mutation));
         let shared_keys: Vec<_> = shared.map(|mutation| mutation.key.clone()).collect();
-        Self { wait, feature: (!shared_keys.is_empty()).then_some("shared locks"), shared_keys, ..Self::default() }
+        let feature = (!shared_keys.is_empty()).then_some("shared locks");
+        // The official Rust client, which sets no `min_commit_ts`, locks a key again when it writes it. That would hide
+        // the loss of its first lock from the prewrite, and overwrite what was committed in between.
+        let must_replicate_locks = request.min_commit_ts == 0;
+        Self { wait, feature, shared_keys, must_replicate_locks, ..Self::default() }
     }
 }

@@ -121,6 +121,7 @@ fn a_promise_is_larger_than_what_was_locked_and_read() {
         start_version,
         for_update_ts,
         return_values: true,
+        min_commit_ts: 1,
         ..Default::default()
     };
     assert_eq!(leaders.run(lock).not_founds, [true]);
@@ -160,6 +161,7 @@ fn one_phase_of_a_pessimistic_transaction() {
         start_version,
         for_update_ts,
         lock_ttl: 1000,
+        min_commit_ts: 1,
         ..Default::default()
     };
     assert_eq!(leaders.run(lock).errors, []);
@@ -286,6 +288,7 @@ fn a_promise_is_larger_than_what_was_locked() {
         primary_lock: "a".into(),
         start_version: second,
         for_update_ts,
+        min_commit_ts: 1,
         ..Default::default()
     };
     assert_eq!(leaders.run(lock).errors, []);

@@ -29,6 +29,7 @@ impl Leaders {
             start_version,
             for_update_ts: self.tick(),
             lock_ttl: 1000,
+            min_commit_ts: 1,
             ..Default::default()
         })
         .errors
@@ -103,6 +104,18 @@ fn who_has_lost_a_lock_writes_if_nobody_else_has() {
     assert_eq!(leaders.value("b"), long(&other.to_string()));
 }
 
+/// The official Rust client locks a key again when it writes it, so it would not notice that it had lost the lock.
+#[test]
+fn a_lock_without_min_commit_ts_outlasts_its_leader() {
+    let leaders = Leaders::new();
+    let (mutations, start_version) = (vec![mutation(Op::PessimisticLock, "a", "")], leaders.tick());
+    let request =
+        PessimisticLockRequest { mutations, start_version, for_update_ts: start_version, ..Default::default() };
+    assert_eq!(leaders.run(PessimisticLockRequest { primary_lock: "a".into(), ..request }).errors, []);
+    leaders.change();
+    assert!(leaders.try_lock(leaders.tick(), &["a"]).pop().is_some_and(|error| error.locked.is_some()));
+}
+
 /// The client may have given up by the time that such a request comes: it must not be committed by that.
 #[test]
 fn who_has_lost_a_lock_is_promised_nothing() {
@@ -132,6 +145,7 @@ fn a_lock_of_another_time_is_not_the_one_that_the_client_has() {
         start_version: owner,
         for_update_ts: owner,
         wake_up_mode: PessimisticLockWakeUpMode::WakeUpModeForceLock as i32,
+        min_commit_ts: 1,
         ..Default::default()
     });
     let locked_as_of = answer.results[0].locked_with_conflict_ts;

@@ -252,6 +252,7 @@ fn transactional_v1_neither_sees_nor_changes_a_keyspace() {
         primary_lock: txn_key(key),
         start_version,
         for_update_ts: start_version,
+        min_commit_ts: 1,
         ..Default::default()
     };
     assert_eq!(store.run(&v2(TXN), lock("c", 30)).errors, []);

@@ -124,8 +124,14 @@ impl Txn {
             let op = if self.shares(self.names[locked]) { Op::SharedPessimisticLock } else { Op::PessimisticLock };
             let lock = mutation(op, self.names[locked], "");
             let (mutations, for_update_ts) = (vec![lock], now);
-            let request =
-                PessimisticLockRequest { mutations, primary_lock, start_version, for_update_ts, ..Default::default() };
+            let request = PessimisticLockRequest {
+                mutations,
+                primary_lock,
+                start_version,
+                for_update_ts,
+                min_commit_ts: 1,
+                ..Default::default()
+            };
             return Some((0, Request::Lock(request)));
         }
         if prewritten < self.names.len() && self.way == Way::PipelinedOrShared && !self.pessimistic {

@@ -241,6 +241,7 @@ impl World {
                     start_version: start,
                     for_update_ts,
                     lock_ttl: number,
+                    min_commit_ts: 1,
                     ..Default::default()
                 });
                 let said = answer.errors.first().map_or(Said::Done, refused);

@@ -1,5 +1,6 @@
-//! Keys that the official client has locked, while their leader hands over, and while it is killed.
+//! Keys that a transaction has locked, while their leader hands over, and while it is killed.
 
+use client::Mode;
 use test_cluster::clients::{begin, begin_pessimistic, pessimistic};
 use test_cluster::ctl::run;
 use test_cluster::status::http_get;
@@ -33,8 +34,8 @@ async fn is_locked(client: &TransactionClient, name: &str) -> bool {
 async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;
-    let mut txn = begin_pessimistic(&client).await;
-    assert_eq!(txn.get_for_update(key("a")).await.expect("lock"), None);
+    let mut txn = cluster.client().await.transactions().begin(Mode::PESSIMISTIC).await.expect("begin");
+    assert!(txn.lock(["a"]).await.expect("lock").is_empty());
     assert!(counted(&cluster, "tinykv_raftstore_locks_in_memory_total").await > 0, "nothing was written yet");
     let encoded = storage::codec::encode_bytes(b"a");
     let located = cluster.locate(&encoded).await;
@@ -42,7 +43,7 @@ async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     run(&cluster, &["region", "transfer-leader", &located.region.id.to_string(), &other.store_id.to_string()]);
     assert_eq!(counted(&cluster, "tinykv_raftstore_locks_handed_over_total").await, 1);
     assert!(is_locked(&client, "a").await, "the next leader knows of the lock");
-    txn.put(key("a"), b"handed over".to_vec()).await.expect("put");
+    txn.put("a", "handed over").await.expect("put");
     txn.commit().await.expect("commit");
 
     let mut txn = begin_pessimistic(&client).await;
@@ -51,6 +52,7 @@ async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     cluster.kill_store(leader);
     cluster.start_store(leader);
     cluster.wait_serving(TIMEOUT).await;
+    assert!(is_locked(&client, "a").await, "the official client's lock is replicated");
     txn.put(key("a"), b"not lost".to_vec()).await.expect("put");
     txn.commit().await.expect("nobody else has written the key");
     assert_eq!(begin(&client).await.get(key("a")).await.expect("get"), Some(b"not lost".to_vec()));
