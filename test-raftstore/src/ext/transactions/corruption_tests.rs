@@ -28,6 +28,8 @@ fn assert_reports(cf: Cf, reader: impl AsyncFnOnce(Service, Router<SimDisk>, Con
     store.engines.kv.write(batch, Durability::Sync).unwrap();
     store.corrupt_pair(cf, key.clone(), "record".into());
     let router = store.running.as_ref().unwrap().parts.router.clone();
+    // No entry has written the pair.
+    sim.applied_states = Default::default();
 
     let (region, _) = sim.scheduler.find(&key).unwrap();
     let (region_id, region_epoch, peer) = (region.id, region.region_epoch, Some(region.peers[0]));

@@ -4,6 +4,7 @@ use scheduler::state::OperatorKind;
 
 use super::Pace;
 use super::full_disks::FullDisks;
+use super::latency::Latency;
 use super::log_repair::may_lose_log;
 use super::outage::is_needed;
 use crate::ext::workload::Workload;
@@ -88,4 +89,14 @@ fn each_split_extends_the_time_for_healing() {
     assert!(sim.on_progress().is_ok());
     sim.clock.advance_to(sim.heal_at + allowed + 1);
     assert!(sim.on_progress().is_err());
+}
+
+#[test]
+fn a_slow_link_gets_a_window_that_can_carry_the_writes() {
+    for (message_bytes, messages) in [(1, 12), (8_192, 1)] {
+        let mut sim = settled(3, 3);
+        (sim.config.max_message_bytes, sim.config.max_inflight_messages) = (message_bytes, 1);
+        Latency::new(&mut sim, pace());
+        assert_eq!(sim.config.max_inflight_messages, messages);
+    }
 }

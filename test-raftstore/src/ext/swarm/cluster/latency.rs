@@ -33,6 +33,8 @@ const WRITES: u32 = 3;
 const WRITE_INTERVAL_MS: u64 = 500;
 /// About the size of a write's log entry.
 const WRITE_BYTES: u64 = 100;
+/// The writes of one region during the longest round trip, of 6 s.
+const WRITES_PER_ROUND_TRIP: u64 = 6_000 / WRITE_INTERVAL_MS;
 /// The time to catch up on fast disks and links, which may include a snapshot's timeout.
 const CATCH_UP_MS: u64 = 30_000;
 /// How often a returning store must apply all that was committed when it last had, each within the election bound.
@@ -194,6 +196,10 @@ impl Latency {
         // As in the server, one thread syncs all that is queued. Otherwise a step would take many sync times.
         sim.layout.log_writer = true;
         sim.config.max_write_batch_bytes = raftstore::Config::default().max_write_batch_bytes;
+        // With a smaller window, the follower behind a slow link falls back without limit, and so does a failover to it.
+        let messages = WRITES_PER_ROUND_TRIP.div_ceil((sim.config.max_message_bytes / WRITE_BYTES).max(1));
+        sim.config.max_inflight_messages = sim.config.max_inflight_messages.max(messages as usize);
+        sim.config.max_inflight_bytes = sim.config.max_inflight_bytes.max(WRITES_PER_ROUND_TRIP * WRITE_BYTES);
         let (slowness, writers, slowed) = Default::default();
         Self { pace, phase: Phase::Before, slowness, writers, slowed }
     }
