@@ -4,13 +4,14 @@ use proto::cdcpb::ChangeDataRequest;
 use proto::cdcpb::change_data_request::{Register, Request};
 use proto::kvrpcpb::Context;
 use raftstore::ext::expiry::Expirer;
-use raftstore::{RaftStorage, Router};
+use raftstore::{RaftStorage, Router, Write, WriteCommand};
 use storage::mvcc::Key;
-use storage::{Cf, Durability, Engine, WriteBatch};
+use storage::{Cf, Modify, Reader};
 
 use super::changes::Fetch;
 use super::desk::Service;
 use super::tasks::Owner;
+use crate::cluster::driver::header;
 use crate::faults::FaultMix;
 use crate::sim::disk::SimDisk;
 use crate::sim::{Settings, Simulation};
@@ -22,21 +23,21 @@ fn assert_reports(cf: Cf, reader: impl AsyncFnOnce(Service, Router<SimDisk>, Con
     });
     let mut sim = Simulation::with_settings(0, settings);
     sim.run().unwrap();
-    let (key, mut batch) = (Key::new(b"key").at(1), WriteBatch::new());
-    batch.put(cf, key.clone(), "record");
-    let store = sim.stores.get_mut(&1).unwrap();
-    store.engines.kv.write(batch, Durability::Sync).unwrap();
-    store.corrupt_pair(cf, key.clone(), "record".into());
-    let router = store.running.as_ref().unwrap().parts.router.clone();
-    // No entry has written the pair.
-    sim.applied_states = Default::default();
-
+    let router = sim.stores[&1].running.as_ref().unwrap().parts.router.clone();
+    let (key, deadline) = (Key::new(b"key").at(1), sim.clock.now() + 2_000_000);
     let (region, _) = sim.scheduler.find(&key).unwrap();
+    let write = Write::Changes(vec![Modify::Put { cf, key: key.clone(), value: "record".into() }]);
+    router.write(WriteCommand { header: header(&region, 1), write, callback: Box::new(drop) });
+    while sim.stores[&1].engines.kv.get(cf, &key).unwrap().is_none() {
+        assert!(sim.clock.now() < deadline, "the pair is not written");
+        sim.run_event().unwrap();
+    }
+    sim.stores.get_mut(&1).unwrap().corrupt_pair(cf, key, "record".into());
+
     let (region_id, region_epoch, peer) = (region.id, region.region_epoch, Some(region.peers[0]));
     let ctx = Context { region_id, region_epoch, peer, ..Default::default() };
     let (service, own_router) = (sim.service_of(1).unwrap(), router.clone());
     sim.ext.transactions.tasks.spawn(Owner::Client(1), async move { reader(service, own_router, ctx).await });
-    let deadline = sim.clock.now() + 2_000_000;
     while !router.meta().lock().damaged().contains(&region_id) {
         assert!(sim.clock.now() < deadline, "the replica does not know of the corruption in {cf}");
         sim.run_event().unwrap();

@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use proto::metapb::Region;
 use raftstore::membership::conf_state;
 use scheduler::ext::health::ReportMark;
 
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::store::SimStore;
+use crate::sim::store::records::of_region;
 use crate::view::DurableEntry;
 
 /// The lag of a current voter, plus the time for which a report counts, with a margin for slow ticks.
@@ -31,7 +33,7 @@ impl StopCheck {
         let can_stop = |id: &&u64| matches!(sim.scheduler.call(|it| it.stop_obstacle(&[**id], since)), Some(Ok(None)));
         for &stopped in sim.stores.keys().filter(can_stop) {
             // No answer can take into account a conf change whose heartbeat is still in flight.
-            for region in regions.iter().filter(|region| known.contains(region)) {
+            for region in regions.iter().filter(|region| known.contains(region) && !has_newer_record(sim, region)) {
                 // A recovery from a majority loss gives up committed entries.
                 let index = due.get(&region.id).copied().filter(|_| sim.lost.is_empty()).unwrap_or(0);
                 let host =
@@ -59,6 +61,15 @@ impl StopCheck {
     }
 }
 
+/// A leader that has applied its own removal may leave the only record of the latest epoch, in its tombstone.
+fn has_newer_record(sim: &Simulation, region: &Region) -> bool {
+    let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
+    sim.stores.values().any(|store| {
+        let states = store.region_states();
+        of_region(&states, region.id).and_then(|state| state.region.as_ref()).map(conf_ver) > Some(conf_ver(region))
+    })
+}
+
 /// A store that has just started has no replicas in the view until it polls them, so its disk decides.
 fn has_entry(sim: &Simulation, store: &SimStore, region: u64, peer: u64, index: u64) -> bool {
     match sim.view.region(region).find(|it| it.peer == peer) {
@@ -66,5 +77,29 @@ fn has_entry(sim: &Simulation, store: &SimStore, region: u64, peer: u64, index: 
         None => {
             matches!(store.durable().entry(region, peer, index.max(1)), DurableEntry::Compacted | DurableEntry::Term(_))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use proto::raft_serverpb::{PeerState, RegionLocalState};
+    use storage::{Cf, Durability, Engine, WriteBatch};
+
+    use super::*;
+    use crate::sim::Settings;
+
+    #[test]
+    fn a_tombstone_can_have_the_latest_epoch() {
+        let sim = Simulation::with_settings(0, Settings::campaign());
+        let known = sim.regions().remove(0);
+        assert!(!has_newer_record(&sim, &known));
+        let (mut removed, mut batch) = (known.clone(), WriteBatch::new());
+        removed.region_epoch.as_mut().unwrap().conf_ver += 1;
+        let record =
+            RegionLocalState { state: PeerState::Tombstone as i32, region: Some(removed), ..Default::default() };
+        batch.put(Cf::Raft, raftstore::keys::region_state(known.id).to_vec(), record.encode_to_vec());
+        sim.stores[&1].engines.kv.write(batch, Durability::Sync).unwrap();
+        assert!(has_newer_record(&sim, &known));
     }
 }
