@@ -53,7 +53,7 @@ features! {
     MajorityLoss "majority-loss" 130,
     LogRepair "log-repair" 300,
     StoreRemoval "store-removal" 400,
-    SnapshotRequests "snapshot-request" 250,
+    SnapshotRequests "snapshot-request" 300,
 
     StoreOutage "store-outage" 400,
     LostLog "lost-log" 200,

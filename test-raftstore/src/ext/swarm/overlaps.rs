@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use proto::metapb::{NodeState, Region};
+use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 
 use super::cluster::bit_rot::rotten_regions;
 use super::cluster::snapshot_requests::has_request;
-use super::cluster::store_removal::state_of;
 use super::features::Feature;
 use super::run::Run;
 use crate::ext::workload::Checker;
@@ -61,10 +60,7 @@ impl Overlaps {
             (Feature::RegionChecks, self.run.checked_regions.borrow().contains(&region.id)),
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, is_repairing(Feature::LogRepair)),
-            (
-                Feature::StoreRemoval,
-                has(Feature::StoreRemoval, &|it| state_of(sim, it.id) == Some(NodeState::Removing)),
-            ),
+            (Feature::StoreRemoval, any(&|store| self.run.leaving.borrow().contains(&store.id))),
             (Feature::SnapshotRequests, has(Feature::SnapshotRequests, &|store| has_request(store, region.id))),
             (Feature::BitRot, has(Feature::BitRot, &|store| rotten_regions(store).contains(&region.id))),
             (Feature::LostLog, is_repairing(Feature::LostLog)),

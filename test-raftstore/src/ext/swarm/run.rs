@@ -38,6 +38,8 @@ pub(super) struct Run {
     pub(super) final_safe_points: RefCell<BTreeMap<Scope, u64>>,
     /// Whether GC and expiry have deleted all that they must.
     pub(super) are_jobs_done: Cell<bool>,
+    /// The stores that are being removed, as the scheduler last knew them.
+    pub(super) leaving: RefCell<Vec<u64>>,
     /// The store that stays down after healing.
     pub(super) outage: Cell<Option<u64>>,
     /// The store whose wall clock is wrong, or 0 for the scheduler.

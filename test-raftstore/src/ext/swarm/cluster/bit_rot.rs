@@ -1,8 +1,8 @@
 //! Pairs become unreadable on one store, which keeps running and finds that out when it reads them.
 //!
-//! A store that must quarantine such a pair stops, and gives up the replicas that have any. When requests and background
-//! jobs have ended, a consistency check finds what no read has met. The operator restores the files only if some region
-//! cannot do without that store.
+//! A store that must quarantine such a pair stops, and gives up the replicas that have any. When requests and
+//! background jobs have ended, a consistency check finds what no read has met. The operator restores the files only if
+//! some region cannot do without that store.
 //!
 //! Invariant L-REPAIR: otherwise the scheduler replaces every corrupted replica.
 

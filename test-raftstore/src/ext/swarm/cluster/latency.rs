@@ -208,7 +208,7 @@ impl Latency {
     fn begin_shutdown(&mut self, sim: &mut Simulation) -> Result<Phase, Broken> {
         note(sim, 0, "latency", format!("{:?}", self.slowness));
         let leaders = Vec::from_iter(sim.newest_regions().iter().filter_map(|region| leader_of(sim, region)));
-        let victim = self.pace.rng.pick(&leaders).copied().unwrap_or(1);
+        let victim = *self.pace.rng.pick(&leaders).or(sim.stores.keys().next()).expect("invariant: a store is left");
         let Some(running) = sim.stores[&victim].running.as_ref().filter(|_| self.pace.rng.chance(400)) else {
             return Ok(Phase::Draining { victim, until_ms: 0 });
         };

@@ -17,7 +17,7 @@ mod scheduler_recovery;
 mod scheduling;
 pub(super) mod snapshot_requests;
 mod stalled_disks;
-pub(super) mod store_removal;
+mod store_removal;
 mod wrong_clocks;
 
 use std::ops::RangeInclusive;
@@ -55,7 +55,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::RegionChecks => Box::new(region_check::RegionChecks::new(run, pace(feature, 10..=150))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
-            Feature::StoreRemoval => Box::new(store_removal::StoreRemoval::new(pace(feature, 100..=2_500))),
+            Feature::StoreRemoval => Box::new(store_removal::StoreRemoval::new(run, pace(feature, 100..=2_500))),
             Feature::SnapshotRequests => Box::new(snapshot_requests::SnapshotRequests::new(pace(feature, 50..=500))),
             Feature::BitRot => Box::new(bit_rot::BitRot::new(sim, run, pace(feature, 200..=2_500))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),

@@ -1,10 +1,11 @@
-//! A follower requests a snapshot from its leader, although its log is up to date.
+//! The followers on one store request snapshots from their leaders, although their logs are up to date.
 //!
 //! A store serves such a request, but never makes one. So this workload sends it in the follower's name, and the
 //! follower behaves like one that has restarted since. `make sim-raft` has the follower's half.
 
 use proto::eraftpb::{Message, MessageType};
 use proto::raft_serverpb::RaftMessage;
+use raft_core::progress::{Progress, ProgressState};
 
 use super::Pace;
 use crate::ext::workload::Workload;
@@ -15,13 +16,13 @@ use crate::view::{DurableEntry, PeerKey, PeerRole};
 
 pub(super) struct SnapshotRequests {
     pace: Pace,
-    /// It repeats its request, because the leader forgets one that it cannot serve at once.
-    follower: Option<PeerKey>,
+    /// Its followers repeat their requests, because a leader forgets one that it cannot serve at once.
+    store: Option<u64>,
 }
 
 impl SnapshotRequests {
     pub(super) fn new(pace: Pace) -> Self {
-        Self { pace, follower: None }
+        Self { pace, store: None }
     }
 }
 
@@ -57,13 +58,18 @@ fn request_of(sim: &Simulation, key: PeerKey) -> Option<RaftMessage> {
     })
 }
 
-/// Whether this store leads the region, and has a follower's request.
+/// Whether this store leads the region, and has a follower's request, or sends a snapshot that only a request explains.
 pub(in crate::ext::swarm) fn has_request(store: &SimStore, region: u64) -> bool {
     store.running.iter().any(|running| {
         (0..running.pollers.len()).any(|poller| {
             running.pollers.with(poller, |poller| {
-                let own = poller.peers().filter(|peer| peer.region_id() == region);
-                own.flat_map(|peer| peer.node().raft.tracker().iter()).any(|(_, it)| it.requested_snapshot > 0)
+                poller.peers().filter(|peer| peer.region_id() == region).any(|peer| {
+                    let raft = &peer.node().raft;
+                    let is_unneeded =
+                        |it: &Progress| it.state == ProgressState::Snapshot && it.matched >= raft.first_index();
+                    raft.is_leader()
+                        && raft.tracker().iter().any(|(_, it)| it.requested_snapshot > 0 || is_unneeded(it))
+                })
             })
         })
     })
@@ -72,13 +78,12 @@ pub(in crate::ext::swarm) fn has_request(store: &SimStore, region: u64) -> bool 
 impl Workload for SnapshotRequests {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         if self.pace.is_due(sim) {
-            let peer = self.pace.rng.pick(&Vec::from_iter(sim.view.peers.keys().copied())).copied();
-            self.follower = peer.filter(|_| self.follower.is_none());
+            let store = self.pace.rng.pick(&Vec::from_iter(sim.stores.keys().copied())).copied();
+            self.store = store.filter(|_| self.store.is_none());
         }
-        let follower = self.follower.filter(|_| sim.phase == RunPhase::Faults && self.pace.rng.chance(300));
-        match follower.and_then(|key| Some((key.store, request_of(sim, key)?))) {
-            Some((store, request)) => sim.send(store, request),
-            None => Ok(()),
-        }
+        let store = self.store.filter(|_| sim.phase == RunPhase::Faults);
+        let peers = sim.view.peers.keys().filter(|key| Some(key.store) == store && self.pace.rng.chance(300));
+        let requests = Vec::from_iter(peers.filter_map(|key| Some((key.store, request_of(sim, *key)?))));
+        requests.into_iter().try_for_each(|(store, request)| sim.send(store, request))
     }
 }

@@ -6,9 +6,12 @@
 //! | P-REMOVED | a store becomes a tombstone only when no region has a voter on it |
 //! | L-REMOVAL | after healing, a removal ends, unless too few stores would remain |
 
+use std::rc::Rc;
+
 use proto::metapb::{NodeState, Peer, PeerRole};
 use proto::operatorpb::Schedule;
 
+use super::super::run::Run;
 use super::{Pace, note, now_ms};
 use crate::ext::workload::Workload;
 use crate::sim::client::Client;
@@ -18,6 +21,7 @@ use crate::sim::store::SimStore;
 const INTERVAL_MS: u64 = 50;
 
 pub(super) struct StoreRemoval {
+    run: Rc<Run>,
     pace: Pace,
     /// Until then, placement is left to the administrator, as in the other seeds.
     has_begun: bool,
@@ -27,8 +31,8 @@ pub(super) struct StoreRemoval {
 }
 
 impl StoreRemoval {
-    pub(super) fn new(pace: Pace) -> Self {
-        Self { pace, has_begun: false, discarded: Vec::new(), next_ms: 0 }
+    pub(super) fn new(run: &Rc<Run>, pace: Pace) -> Self {
+        Self { run: run.clone(), pace, has_begun: false, discarded: Vec::new(), next_ms: 0 }
     }
 
     /// Removes a random store, or cancels its removal.
@@ -77,7 +81,7 @@ fn cancel(sim: &mut Simulation, store: u64) {
 }
 
 /// A store's state; `None` if the scheduler is down or does not know it.
-pub(in crate::ext::swarm) fn state_of(sim: &Simulation, store: u64) -> Option<NodeState> {
+fn state_of(sim: &Simulation, store: u64) -> Option<NodeState> {
     sim.scheduler.call(|cluster| cluster.stores().get(store).ok().map(|store| store.meta.node_state()))?
 }
 
@@ -94,6 +98,9 @@ impl Workload for StoreRemoval {
             return Ok(());
         }
         let leaving = stores_in(sim, NodeState::Removing);
+        if !sim.scheduler.is_lost() {
+            self.run.leaving.replace(leaving.clone());
+        }
         // Stores were lost, or an old backup has brought back a removal that was cancelled.
         if sim.ext.surviving.is_some() || sim.stores.len() - leaving.len() < sim.scheduler.wanted_replicas() {
             leaving.into_iter().for_each(|store| cancel(sim, store));
