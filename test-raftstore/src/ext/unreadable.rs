@@ -68,7 +68,7 @@ impl SimStore {
 
     fn write_originals(&self, disk: &SimDisk) {
         let mut batch = WriteBatch::new();
-        self.unreadable_pairs().for_each(|(cf, key, value)| _ = batch.put(cf, key.clone(), value.clone()));
+        self.unreadable_pairs().for_each(|(cf, key, value)| batch.put(cf, key.clone(), value.clone()));
         disk.engine().write(batch, Durability::Sync).expect("invariant: the disk has no faults");
     }
 }

@@ -147,7 +147,7 @@ impl Key {
             Some(_) => {}
             None if self.ended.contains_key(&txn) || self.ended.values().any(since) => return Said::Refused,
             None => {
-                let (kind, least, is_async, is_alone) = (Kind::Pessimistic, 0, false, false);
+                let (kind, least, is_async, is_alone) = (Kind::Pessimistic, 1, false, false);
                 let lock = Lock { txn, kind, ttl, for_update_ts, least, is_async, is_alone, generation: 0 };
                 if is_shared { _ = self.shared.insert(txn, lock) } else { self.lock = Some(lock) }
             }

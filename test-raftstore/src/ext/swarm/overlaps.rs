@@ -11,7 +11,6 @@ use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 
 use super::cluster::bit_rot::rotten_regions;
-use super::cluster::snapshot_requests::has_request;
 use super::features::Feature;
 use super::run::Run;
 use crate::ext::workload::Checker;
@@ -61,7 +60,7 @@ impl Overlaps {
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, is_repairing(Feature::LogRepair)),
             (Feature::StoreRemoval, any(&|store| self.run.leaving.borrow().contains(&store.id))),
-            (Feature::SnapshotRequests, has(Feature::SnapshotRequests, &|store| has_request(store, region.id))),
+            (Feature::SnapshotRequests, self.run.requesting.borrow().contains(&region.id)),
             (Feature::BitRot, has(Feature::BitRot, &|store| rotten_regions(store).contains(&region.id))),
             (Feature::LostLog, is_repairing(Feature::LostLog)),
             (Feature::CommonCause, is_repairing(Feature::CommonCause)),

@@ -40,6 +40,8 @@ pub(super) struct Run {
     pub(super) are_jobs_done: Cell<bool>,
     /// The stores that are being removed, as the scheduler last knew them.
     pub(super) leaving: RefCell<Vec<u64>>,
+    /// The regions in which a follower has requested a snapshot at this turn.
+    pub(super) requesting: RefCell<Vec<u64>>,
     /// The store that stays down after healing.
     pub(super) outage: Cell<Option<u64>>,
     /// The store whose wall clock is wrong, or 0 for the scheduler.

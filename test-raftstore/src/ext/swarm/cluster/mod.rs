@@ -15,7 +15,7 @@ mod outage;
 mod region_check;
 mod scheduler_recovery;
 mod scheduling;
-pub(super) mod snapshot_requests;
+mod snapshot_requests;
 mod stalled_disks;
 mod store_removal;
 mod wrong_clocks;
@@ -56,7 +56,9 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
             Feature::StoreRemoval => Box::new(store_removal::StoreRemoval::new(run, pace(feature, 100..=2_500))),
-            Feature::SnapshotRequests => Box::new(snapshot_requests::SnapshotRequests::new(pace(feature, 50..=500))),
+            Feature::SnapshotRequests => {
+                Box::new(snapshot_requests::SnapshotRequests::new(run, pace(feature, 50..=500)))
+            }
             Feature::BitRot => Box::new(bit_rot::BitRot::new(sim, run, pace(feature, 200..=2_500))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
             Feature::LostLog => Box::new(lost_log::LostLog::new(pace(feature, 500..=3_000))),

@@ -3,26 +3,28 @@
 //! A store serves such a request, but never makes one. So this workload sends it in the follower's name, and the
 //! follower behaves like one that has restarted since. `make sim-raft` has the follower's half.
 
+use std::rc::Rc;
+
 use proto::eraftpb::{Message, MessageType};
 use proto::raft_serverpb::RaftMessage;
-use raft_core::progress::{Progress, ProgressState};
 
+use super::super::run::Run;
 use super::Pace;
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
-use crate::sim::store::SimStore;
 use crate::view::{DurableEntry, PeerKey, PeerRole};
 
 pub(super) struct SnapshotRequests {
+    run: Rc<Run>,
     pace: Pace,
     /// Its followers repeat their requests, because a leader forgets one that it cannot serve at once.
     store: Option<u64>,
 }
 
 impl SnapshotRequests {
-    pub(super) fn new(pace: Pace) -> Self {
-        Self { pace, store: None }
+    pub(super) fn new(run: &Rc<Run>, pace: Pace) -> Self {
+        Self { run: run.clone(), pace, store: None }
     }
 }
 
@@ -58,23 +60,6 @@ fn request_of(sim: &Simulation, key: PeerKey) -> Option<RaftMessage> {
     })
 }
 
-/// Whether this store leads the region, and has a follower's request, or sends a snapshot that only a request explains.
-pub(in crate::ext::swarm) fn has_request(store: &SimStore, region: u64) -> bool {
-    store.running.iter().any(|running| {
-        (0..running.pollers.len()).any(|poller| {
-            running.pollers.with(poller, |poller| {
-                poller.peers().filter(|peer| peer.region_id() == region).any(|peer| {
-                    let raft = &peer.node().raft;
-                    let is_unneeded =
-                        |it: &Progress| it.state == ProgressState::Snapshot && it.matched >= raft.first_index();
-                    raft.is_leader()
-                        && raft.tracker().iter().any(|(_, it)| it.requested_snapshot > 0 || is_unneeded(it))
-                })
-            })
-        })
-    })
-}
-
 impl Workload for SnapshotRequests {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         if self.pace.is_due(sim) {
@@ -84,6 +69,7 @@ impl Workload for SnapshotRequests {
         let store = self.store.filter(|_| sim.phase == RunPhase::Faults);
         let peers = sim.view.peers.keys().filter(|key| Some(key.store) == store && self.pace.rng.chance(300));
         let requests = Vec::from_iter(peers.filter_map(|key| Some((key.store, request_of(sim, *key)?))));
+        self.run.requesting.replace(requests.iter().map(|(_, request)| request.region_id).collect());
         requests.into_iter().try_for_each(|(store, request)| sim.send(store, request))
     }
 }
