@@ -33,6 +33,9 @@ pub struct Tiers {
     /// The parts of `make test-all`, in order.
     #[serde(rename = "part")]
     pub parts: Vec<Part>,
+    /// Variables with which a caller can make a part check less, or something else.
+    #[serde(default)]
+    narrowing: Vec<String>,
     /// The prefix that ids had in a release, by their prefix today.
     #[serde(default)]
     earlier_ids: BTreeMap<String, String>,
@@ -133,6 +136,12 @@ impl Tiers {
         if problems.is_empty() { Ok(tiers) } else { Err(Error::Tiers { problems }) }
     }
 
+    /// The caller's settings that narrow a run, as `NAME=value`.
+    pub fn narrowing_settings(&self, value_of: impl Fn(&str) -> Option<String>) -> Vec<String> {
+        let setting = |name: &String| Some(format!("{name}={}", value_of(name).filter(|value| !value.is_empty())?));
+        self.narrowing.iter().filter_map(setting).collect()
+    }
+
     /// Whether a test's id, or the one that it had in a release, contains `filter`.
     pub fn matches(&self, id: &str, filter: &str) -> bool {
         let mut earlier = self.earlier_ids.iter().filter_map(|(new, old)| Some(old.clone() + id.strip_prefix(new)?));
@@ -176,6 +185,13 @@ mod tests {
         assert_eq!(chosen("sim raft").unwrap(), chosen("sim").unwrap());
         assert_eq!(chosen("").unwrap().len(), tiers.parts.len());
         assert!(chosen("simm").unwrap_err().to_string().contains("the suites are quick, sim, real"));
+    }
+
+    #[test]
+    fn only_variables_that_select_checks_narrow_a_run() {
+        let environment = BTreeMap::from([("SEEDS", "0..5"), ("QUICK", ""), ("TINYKV_KEEP", "1")]);
+        let settings = Tiers::load().unwrap().narrowing_settings(|name| Some(environment.get(name)?.to_string()));
+        assert_eq!(settings, ["SEEDS=0..5"]);
     }
 
     #[test]

@@ -52,7 +52,9 @@ pub fn test_all(names: &[String], options: &Options) -> Result<()> {
     let seed = options.seed.map_or(seed_of(&records.commit()?), u64::from);
     let projects = Labs::load()?.projects.into_iter().map(|project| project.id).collect();
     let (tiers, effort) = (Tiers::load()?, Effort::new(options.short, options.budget, seed, projects));
-    let (mut plans, mut left_out) = (Vec::new(), Vec::new());
+    let narrowing = tiers.narrowing_settings(|name| env::var(name).ok());
+    let mut left_out = Vec::from_iter(narrowing.iter().map(|it| format!("every part: it inherits {it}")));
+    let mut plans = Vec::new();
     for listed in tiers.chosen(names)? {
         let (part, whole_steps) = (listed.filled(&effort)?.with_environment(), listed.filled(&effort.whole())?.steps());
         if part.steps().iter().any(|step| !step.is_empty()) {
@@ -67,9 +69,10 @@ pub fn test_all(names: &[String], options: &Options) -> Result<()> {
     for (part, whole_steps) in &plans {
         println!("\n======== {}: {}", part.name, part.about);
         let resumes = !names.contains(&part.name) && env::var("AGAIN").as_deref() != Ok("1");
-        let (own, whole) =
-            (Run::new(part, part.steps(), whole_steps), Run::new(part, whole_steps.clone(), whole_steps));
-        let run = if resumes && effort.is_within_whole() && records.has_passed(&whole)? { whole } else { own };
+        let own = Run::new(part, [part.steps(), narrowing.clone()].concat(), whole_steps);
+        let whole = Run::new(part, whole_steps.clone(), whole_steps);
+        let is_within_whole = effort.is_within_whole() && narrowing.is_empty();
+        let run = if resumes && is_within_whole && records.has_passed(&whole)? { whole } else { own };
         left_out.extend(differences(&run.steps, whole_steps).map(|it| format!("{}: {it}", part.name)));
         let passes = || run_part(&tiers, part).inspect_err(|error| eprintln!("error: {error}")).is_ok();
         if resumes && records.has_passed(&run)? {
