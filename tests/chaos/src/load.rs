@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -128,6 +129,10 @@ pub struct Load {
     longest_pause: Duration,
     longest_outage: Option<Duration>,
 }
+
+// Released with these traits. Only `finish` calls the final reads, and it consumes the load.
+impl UnwindSafe for Load {}
+impl RefUnwindSafe for Load {}
 
 impl Load {
     /// A load without workloads. The seed decides the workers' choices, but not their timing.
