@@ -90,11 +90,16 @@ impl<E: Engine> Cluster<E> {
         }
         // Its last heartbeat predates the moves. `max-store-down-seconds` delays rebuilds, but none is left to do.
         let is_disconnected = store.is_disconnected() || store.is_down(self.max_down_ms());
-        let reports_empty = store.stats.as_ref().is_some_and(|stats| stats.region_count == 0);
+        let reports_empty = store.reported_replicas() == Some(0);
         let adds_replica = |operator: &super::Operator| operator.kind.added_store() == Some(store.meta.id);
         if !(is_disconnected || reports_empty) || self.operators.running().any(|(_, operator)| adds_replica(operator)) {
             return false;
         }
+        self.has_every_region_reported()
+    }
+
+    /// Whether leaders have reported the whole key space since the start. A region from disk has no leader.
+    pub(crate) fn has_every_region_reported(&self) -> bool {
         let regions: Vec<&RegionInfo> = self.regions.iter().collect();
         regions.iter().all(|region| region.leader.is_some()) && check_cover(&regions).is_ok()
     }
@@ -121,7 +126,7 @@ impl<E: Engine> Cluster<E> {
     pub(crate) fn check_stopped(&self, store: &StoreInfo, now_ms: u64) -> Result<()> {
         let id = store.meta.id;
         // The scheduler's data may be older than what the store has.
-        let reports_replicas = store.stats.as_ref().is_some_and(|stats| stats.region_count > 0);
+        let reports_replicas = store.reported_replicas().is_some_and(|count| count > 0);
         if (reports_replicas || self.regions.load_of(id).region_count > 0) && store.may_run(now_ms) {
             let seconds = store.disconnect_timeout_ms() / 1000;
             return Err(Error::invalid(format!(
@@ -141,8 +146,8 @@ impl<E: Engine> Cluster<E> {
         Ok(self.regions.load_of(store_id).region_count)
     }
 
-    /// Checks that the store itself reports no replicas, because a restored scheduler may not know all regions yet. A
-    /// store that is down is exempt unless a region is missing from the map: its last heartbeat predates the rebuild.
+    /// Checks that the store itself reports no replicas, because a restored scheduler's map is outdated. For a store
+    /// that is down or has stopped, the regions' leaders must confirm the map instead.
     fn check_reports_empty(&self, store: &StoreInfo) -> Result<()> {
         let id = store.meta.id;
         if self.unreported.contains(&id) {
@@ -151,20 +156,20 @@ impl<E: Engine> Cluster<E> {
                  and try again in a minute, or discard its data with --force"
             )));
         }
-        let is_down = store.is_down(self.max_down_ms());
-        if is_down && check_cover(&Vec::from_iter(self.regions.iter())).is_err() {
-            return Err(Error::invalid(format!(
-                "store {id} may hold replicas of a region that has not reported: start it, or discard its data with \
-                 --force"
-            )));
-        }
-        match store.stats.as_ref().map_or(0, |stats| stats.region_count) {
-            0 => Ok(()),
-            _ if is_down || self.is_empty_store(store) => Ok(()),
-            held => Err(Error::invalid(format!(
+        // A replica that cannot be loaded is reported only as corrupted, and its data may still be needed.
+        let held = store.reported_replicas().map(|count| count.max(store.corrupted_regions().len() as u32));
+        match held.filter(|_| !store.is_down(self.max_down_ms())) {
+            Some(0) => Ok(()),
+            Some(_) if self.is_empty_store(store) => Ok(()),
+            Some(held) => Err(Error::invalid(format!(
                 "store {id} reports {} that no region leader has reported yet: try again in a minute, or, if the \
                  store is stopped, discard its data with --force",
                 counted(held, "replica")
+            ))),
+            None if !self.bootstrapped || self.has_every_region_reported() => Ok(()),
+            None => Err(Error::invalid(format!(
+                "store {id} may hold replicas of a region that has not reported: start it and try again in a minute, \
+                 or discard its data with --force"
             ))),
         }
     }

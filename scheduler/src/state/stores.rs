@@ -84,6 +84,11 @@ impl StoreInfo {
         self.stats.as_ref().map(|stats| &stats.damaged_regions_id[..]).unwrap_or_default()
     }
 
+    /// How many replicas it has, according to the last heartbeat. That of a stopping store does not count them.
+    pub(crate) fn reported_replicas(&self) -> Option<u32> {
+        self.stats.as_ref().filter(|stats| !stats.is_stopping).map(|stats| stats.region_count)
+    }
+
     pub(crate) fn heartbeat_interval_ms(&self) -> u64 {
         self.meta.report_every_ms.min(MAX_HEARTBEAT_INTERVAL_MS)
     }

@@ -159,6 +159,20 @@ fn the_stores_with_the_last_replicas_are_not_to_be_removed() {
 }
 
 #[test]
+fn a_down_store_is_kept_until_every_region_has_reported() {
+    let mut park = Park::new(3, 5, &[vec![1, 2, 3]]).with(|schedule| schedule.max_store_down_seconds = 40);
+    park.alive.retain(|id| *id > 3);
+    park.succeed();
+    park.wait(10);
+    park.alive.remove(&4);
+    park.wait(60);
+    let problems = park.cluster.problems();
+    let problem = problems.iter().find(|it| it.kind == Kind::StoreDown && it.subject == Subject::Store(4)).unwrap();
+    assert!(problem.remedy.contains("keep its data"), "{problem:?}");
+    park.cluster.remove_store(4, false, park.now_ms).unwrap_err();
+}
+
+#[test]
 fn a_store_that_awaits_its_repair_needs_no_restart() {
     let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
     park.alive.remove(&3);

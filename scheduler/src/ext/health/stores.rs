@@ -199,9 +199,13 @@ impl<E: Engine> Cluster<E> {
 
     /// The remedy for a store that is down, and that no known region lists.
     fn empty_store_remedy(&self, store: &StoreInfo) -> String {
-        // Without a heartbeat to this scheduler leader, only the regions can confirm that it is empty.
+        // Only the regions can confirm that it is empty. Without a heartbeat to this leader, removal needs --force.
         let (id, is_unheard) = (store.meta.id, store.stats.is_none());
-        if self.region_beside_gap().is_some() || (is_unheard && self.ext.monitor.suspects().next().is_some()) {
+        let is_unconfirmed = match is_unheard {
+            true => self.ext.monitor.suspects().next().is_some(),
+            false => self.bootstrapped && !self.has_every_region_reported(),
+        };
+        if is_unconfirmed {
             return "Restart it, and keep its data: regions that do not report may have replicas there.".to_owned();
         }
         let force = if is_unheard { " --force" } else { "" };

@@ -71,8 +71,46 @@ fn a_store_says_itself_that_it_is_empty() {
     assert!(refusal(&mut restored).contains("no heartbeat since the scheduler started"));
     restored.store_heartbeat(StoreStats { region_count: 7, ..report(4, 1) }, 1).unwrap();
     assert!(refusal(&mut restored).contains("reports 7 replicas"));
+    restored.store_heartbeat(StoreStats { damaged_regions_id: vec![8, 9], ..report(4, 1) }, 1).unwrap();
+    assert!(refusal(&mut restored).contains("reports 2 replicas"));
     restored.store_heartbeat(report(4, 1), 1).unwrap();
     assert_eq!(restored.remove_store(4, false, 1).unwrap(), 0);
+}
+
+/// A scheduler from a backup that predates the replicas of store 4, which has just reported them.
+fn restored_before_store_4_was_filled() -> Cluster<MemEngine> {
+    let engine = MemEngine::new();
+    bootstrapped(&engine).put_store(&store(4)).unwrap();
+    let mut restored = open(&engine.crash_image(0));
+    restored.store_heartbeat(StoreStats { region_count: 7, ..report(4, 1) }, 1).unwrap();
+    restored
+}
+
+fn assert_removal_waits_for_every_region(mut cluster: Cluster<MemEngine>, now_ms: u64) {
+    for region in first_regions() {
+        let refusal = cluster.remove_store(4, false, now_ms).unwrap_err().to_string();
+        assert!(refusal.contains("a region that has not reported"), "{refusal}");
+        cluster.region_heartbeat(heartbeat(&led(region))).unwrap();
+    }
+    assert_eq!(cluster.remove_store(4, false, now_ms).unwrap(), 0);
+}
+
+#[test]
+fn a_graceful_shutdown_does_not_prove_a_store_empty() {
+    let mut cluster = restored_before_store_4_was_filled();
+    cluster.store_heartbeat(StoreStats { is_stopping: true, ..report(4, 1) }, 2).unwrap();
+    assert_removal_waits_for_every_region(cluster, 2);
+}
+
+#[test]
+fn a_restored_map_does_not_prove_a_down_store_empty() {
+    let mut cluster = restored_before_store_4_was_filled();
+    let (max_down_ms, mut now_ms) = (cluster.max_down_ms(), 1);
+    while !cluster.stores().get(4).unwrap().is_down(max_down_ms) {
+        now_ms += max_down_ms / 4;
+        cluster.store_heartbeat(report(1, 1), now_ms).unwrap();
+    }
+    assert_removal_waits_for_every_region(cluster, now_ms);
 }
 
 #[test]

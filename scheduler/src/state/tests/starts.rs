@@ -153,6 +153,7 @@ fn a_store_goes_when_no_region_needs_it_or_its_data_is_lost() {
 
     assert_eq!(cluster.remove_store(3, true, 31 * SECOND).unwrap(), 2);
     cluster.put_store(&successor).unwrap();
+    cluster.store_heartbeat(alive(4, 0), 31 * SECOND).unwrap();
     assert_eq!(cluster.remove_store(4, false, 31 * SECOND).unwrap(), 0);
     let mut cluster = open(&engine.crash(0));
     for id in [3, 4] {

@@ -3,6 +3,8 @@
 //! The cluster has gone on since the copy was made: regions were split, members came and went, and more ids were given out than the copy
 //! knows to be reserved. Until enough stores have reported, the scheduler gives out none, and what it has forgotten it learns from them.
 
+use proto::pdpb::StoreStats;
+
 use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
 
@@ -30,9 +32,14 @@ impl Simulation {
     /// The stores notice that the scheduler is back, or another one, and tell it what they know.
     pub(crate) fn report_again(&mut self) {
         let running = self.stores.values().filter_map(|store| Some((store.id, store.running.as_ref()?)));
-        let known: Vec<_> = running.map(|(id, store)| (id, store.parts.router.meta().lock().largest_id())).collect();
-        for (store, largest_id) in known {
-            self.scheduler.report_again(store, largest_id);
+        let heartbeats = Vec::from_iter(running.map(|(store_id, store)| {
+            let router = &store.parts.router;
+            let region_count = router.region_ids().len() as u32;
+            StoreStats { store_id, region_count, largest_id: router.meta().lock().largest_id(), ..Default::default() }
+        }));
+        for stats in heartbeats {
+            let store = stats.store_id;
+            self.scheduler.repeat_heartbeats(stats);
             self.send_mail(store);
         }
     }

@@ -99,14 +99,18 @@ impl SimScheduler {
         lock(&self.state).ext.asks_again = true;
     }
 
-    /// A store reconnects, and repeats its heartbeats.
+    /// A store reconnects, and repeats its heartbeats. Its own counts no replicas.
     pub fn report_again(&self, store_id: u64, largest_id: u64) {
-        let mut state = lock(&self.state);
+        self.repeat_heartbeats(StoreStats { store_id, largest_id, ..Default::default() });
+    }
+
+    /// A store reconnects, and sends its leaders' last heartbeats and then `stats`.
+    pub(crate) fn repeat_heartbeats(&self, stats: StoreStats) {
+        let (mut state, store_id) = (lock(&self.state), stats.store_id);
         let reports = state.ext.reported.range((store_id, 0)..=(store_id, u64::MAX));
         let reports = reports.map(|(_, report)| SchedulerMail::Heartbeat(Box::new(report.clone())));
         let reports: Vec<_> = reports.collect();
         state.outgoing.extend(reports);
-        let stats = StoreStats { store_id, largest_id, ..Default::default() };
         state.outgoing.push(SchedulerMail::Store(Box::new(stats)));
     }
 
