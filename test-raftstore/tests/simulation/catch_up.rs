@@ -230,6 +230,19 @@ mod lasting_faults {
         assert!(outcome.seconds <= 10, "{outcome:?}");
     }
 
+    /// No writes can keep this window open, and one early round trip is much shorter than the rest.
+    #[test]
+    #[ignore = "slow: make test-all PARTS=simulation"]
+    fn a_slow_disk_that_the_quorum_needs_gets_a_growing_window() {
+        let outcome = on_fast_link(1, Config::default()).fill(160, 128 * KIB).run(|scenario, tick| {
+            if tick == 2 {
+                must(Driver::crash(&mut scenario.sim, 2));
+            }
+            scenario.sim.set_sync_micros(RETURNING, if tick < 10 { 100_000 } else { 2_000_000 });
+        });
+        assert!(outcome.seconds <= 30, "{outcome:?}");
+    }
+
     #[test]
     #[ignore = "slow: make test-all PARTS=simulation"]
     fn few_messages_in_flight_carry_the_whole_window() {

@@ -228,7 +228,8 @@ impl<E: Engine> Peer<E> {
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
         } else if first_index <= self.node.raft.committed() {
             self.node.store().catch_up_terms.remember(&last);
-            let flight = follower.budget.state().window.on_sent(bytes, self.ticks.now());
+            let mut flight = follower.budget.state().window.on_sent(bytes, self.ticks.now());
+            flight.blocks_commits = self.quorum_needs(follower);
             follower.batches.push_back(Batch { last_index: last.index, flight });
             follower.sent_bytes += bytes;
             follower.sent_entries += last.index + 1 - first_index;

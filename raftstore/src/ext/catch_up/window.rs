@@ -9,7 +9,7 @@
 /// The queueing delay that bulk data may cause.
 const TARGET_DELAY: u64 = 2;
 /// The most that syncs, or the backlog's growth, may add to it. A saturated disk or link would otherwise justify an
-/// ever larger window.
+/// ever larger window. Syncs may add more while a region cannot commit, because that outage is worse than a queue.
 const MAX_EXTRA_DELAY: u64 = 20;
 /// The shortest period for which round trips are remembered.
 const MIN_PERIOD: u64 = 200;
@@ -40,6 +40,8 @@ pub(super) struct Flight {
     /// [`Window::appended`] at that time.
     appended: u64,
     had_smallest_window: bool,
+    /// Whether its region cannot commit until the destination has caught up.
+    pub(super) blocks_commits: bool,
 }
 
 impl Window {
@@ -51,7 +53,8 @@ impl Window {
     }
 
     pub(super) fn on_sent(&self, bytes: u64, now: u64) -> Flight {
-        Flight { bytes, sent_at: now, appended: self.appended, had_smallest_window: self.bytes == self.min_bytes }
+        let had_smallest_window = self.bytes == self.min_bytes;
+        Flight { bytes, sent_at: now, appended: self.appended, had_smallest_window, blocks_commits: false }
     }
 
     /// A batch was acknowledged, with `in_flight` bytes in the window.
@@ -66,7 +69,8 @@ impl Window {
         if batch.had_smallest_window && round_trip > 2 * base + syncs + MAX_EXTRA_DELAY {
             (self.fastest, base) = ([round_trip, u64::MAX], round_trip);
         }
-        let delay = round_trip.saturating_sub(base + base / 8 + syncs.min(MAX_EXTRA_DELAY));
+        let tolerated_syncs = if batch.blocks_commits { syncs } else { syncs.min(MAX_EXTRA_DELAY) };
+        let delay = round_trip.saturating_sub(base + base / 8 + tolerated_syncs);
         let step = batch.bytes.min(self.bytes);
         let bytes = match delay {
             _ if delay > TARGET_DELAY => self.bytes - step / 2,
