@@ -243,6 +243,7 @@ test-deployments: ## as root: run the image, the Debian package and the manifest
 
 .PHONY: sim
 sim: setup-rust ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)
+	$(call takes,SEEDS)
 	$(simulator) --seeds $(SEEDS)
 
 .PHONY: replay
@@ -255,22 +256,27 @@ shrink: setup-rust ## reduce a failing seed to the faults and operations that it
 
 .PHONY: sim-txn
 sim-txn: setup-rust ## simulate transactions whose clients crash in every phase, and check snapshot isolation (SEEDS=0..200)
+	$(call takes,SEEDS)
 	$(simulator) --transactions --seeds $(SEEDS)
 
 .PHONY: sim-scheduler
 sim-scheduler: setup-rust ## simulate clusters in which a store stays down and the scheduler replaces its replicas (SEEDS=0..200)
+	$(call takes,SEEDS)
 	$(simulator) --auto-schedule --seeds $(SEEDS)
 
 .PHONY: sim-losses
 sim-losses: setup-rust ## simulate clusters that permanently lose most of their stores and recover from the rest (SEEDS=0..200)
+	$(call takes,SEEDS)
 	$(simulator) --majority-loss --seeds $(SEEDS)
 
 .PHONY: sim-all
 sim-all: setup-rust ## simulate all workloads, administrative operations and faults together, a random subset in each seed (SEEDS=0..200)
+	$(call takes,SEEDS)
 	$(simulator) --all --seeds $(SEEDS)
 
 .PHONY: replay-all
 replay-all: setup-rust ## replay one seed of sim-all, and check that it is deterministic (SEED=7 TRACE=file)
+	$(call takes,SEED TRACE)
 	$(simulator) --all --replay $(required_seed) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: replay-txn

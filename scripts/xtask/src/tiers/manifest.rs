@@ -72,7 +72,7 @@ pub struct Part {
     pub suite: String,
     /// Whether the short form leaves it out.
     #[serde(default)]
-    whole_only: bool,
+    pub whole_only: bool,
     /// One line for the list of parts.
     pub about: String,
     /// Shell commands, run in the root of the tree before the `tests`.

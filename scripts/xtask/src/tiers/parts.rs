@@ -94,7 +94,10 @@ pub fn test_all(names: &[String], options: &Options) -> Result<()> {
 
 /// Prints the parts, one a line, the name first.
 pub fn list_parts() -> Result<()> {
-    Tiers::load()?.parts.iter().for_each(|part| println!("{:<19}{:<9}{}", part.name, part.suite, part.about));
+    for part in Tiers::load()?.parts {
+        let remark = if part.whole_only { " (not in the short form)" } else { "" };
+        println!("{:<19}{:<9}{}{remark}", part.name, part.suite, part.about);
+    }
     Ok(())
 }
 

@@ -112,6 +112,7 @@ impl Counts {
         let labels = ["prepared", "committed", "absorbed by snapshots", "sources left behind"];
         print_row("merges", &Vec::from_iter(labels.into_iter().zip(self.merges)));
         let completed = |call| (call, self.calls.get(&(call, "ok")).copied().unwrap_or(0));
+        print_row("lock requests", &["cleanup", "forced lock"].map(completed));
         print_row("maintenance", &["collect_garbage", "flashback", "destroy_range", "backup", "feed"].map(completed));
     }
 }

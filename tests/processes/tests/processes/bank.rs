@@ -21,6 +21,7 @@ const BOUND: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn money_is_neither_made_nor_lost_when_stores_are_killed() {
+    let kills = number_from("TINYKV_BANK_KILLS", DEFAULT_KILLS);
     let mut cluster = Cluster::start().await;
     let regions = ["a00", "a08", &official_account(8)];
     for key in &regions[1..] {
@@ -30,7 +31,7 @@ async fn money_is_neither_made_nor_lost_when_stores_are_killed() {
     traffic.start_bank(&Database::new(cluster.client().await)).await;
     traffic.start_official_bank(&cluster);
     traffic.wait_for_progress(1).await;
-    for round in 0..number_from("TINYKV_BANK_KILLS", DEFAULT_KILLS) {
+    for round in 0..kills {
         let victim = cluster.leader_store(&encode_bytes(regions[round % regions.len()].as_bytes())).await;
         eprintln!("round {round}: killing store {victim}");
         cluster.kill_store(victim);

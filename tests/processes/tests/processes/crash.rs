@@ -57,10 +57,14 @@ async fn no_acknowledged_write_is_lost_when_stores_are_killed() {
     compare_stores(&mut cluster).await;
 }
 
-/// A number that somebody may have set in the environment.
+/// The count in an environment variable. With zero, a test would pass without testing.
 pub(crate) fn number_from(variable: &str, default: usize) -> usize {
     let text = std::env::var(variable).unwrap_or_default();
-    if text.is_empty() { default } else { text.parse().unwrap_or_else(|_| panic!("{variable} must be a number")) }
+    if text.is_empty() {
+        return default;
+    }
+    let count = text.parse().ok().filter(|count| *count > 0);
+    count.unwrap_or_else(|| panic!("{variable} must be a positive number, not `{text}`"))
 }
 
 /// Kills, waits for writes, restarts, waits until all serve; prints one line.

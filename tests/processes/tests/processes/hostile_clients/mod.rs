@@ -23,6 +23,7 @@ use tikv_client::RawClient;
 
 use self::attacks::{Attack, Attackers, Target};
 use crate::certificates::{Secured, certificate};
+use crate::crash::number_from;
 
 /// What all of them together may add to a store's memory.
 const BOUND_MIB: u64 = 512;
@@ -39,10 +40,10 @@ const GOOD_WRITES: u64 = 20;
 
 /// How many clients there are, and what they do, one after the other.
 fn plan() -> (usize, Vec<(String, Vec<Attack>)>) {
-    let (text, mut attacks) = (std::env::var("TINYKV_HOSTILE_CLIENTS").unwrap_or_default(), attacks::all());
-    match text.is_empty() {
-        true => (10, attacks.split_off(attacks.len() - 1)),
-        false => (text.parse().expect("TINYKV_HOSTILE_CLIENTS must be a number"), attacks),
+    let mut attacks = attacks::all();
+    match number_from("TINYKV_HOSTILE_CLIENTS", 0) {
+        0 => (10, attacks.split_off(attacks.len() - 1)),
+        clients => (clients, attacks),
     }
 }
 
