@@ -62,7 +62,7 @@ pub(crate) struct ApplyRegion {
     pub(crate) growth: Growth,
     /// The other regions of the last split, for the `EpochNotMatch` response to a stale request.
     pub(crate) split_off: Vec<Arc<Region>>,
-    /// Term of the last entry that was applied since the region was loaded.
+    /// Term of the last entry that was executed, or has failed, since the region was loaded.
     pub(crate) term: Option<u64>,
     pub(crate) changed: bool,
     /// Whether an extension has stopped this replica before its next entry.

@@ -10,7 +10,7 @@ use std::{
 
 use proto::eraftpb::MessageType;
 use raftstore::{
-    Clock, Config, RequestHeader,
+    Clock, Config, RequestHeader, WriteCommand,
     ext::{flashback, lease::View},
     store::Layout,
 };
@@ -18,6 +18,7 @@ use storage::{Cf, MemEngine, Reader, engine::mem::MemFault};
 
 use crate::{
     common::{Cluster, put},
+    one_region::swap,
     replica_read::ask,
     split::{header_of, on_disk},
     transfer::transfer_to,
@@ -57,6 +58,25 @@ fn cluster() -> (Cluster, u64, Arc<SetClock>) {
 fn has_lease(cluster: &Cluster, store: u64) -> bool {
     let parts = cluster.stores[store as usize - 1].parts.as_ref().unwrap();
     parts.router.leases().term_of(cluster.regions[0].id).is_some()
+}
+
+#[test]
+fn a_lease_ends_before_a_write_fails_on_corrupted_data() {
+    let (mut cluster, leader, _clock) = cluster();
+    cluster.propose(cluster.header(leader), swap("c", None, "v"));
+    cluster.settle();
+    assert!(has_lease(&cluster, leader));
+    assert_eq!(cluster.store(leader).engines.kv.damage_pairs(Cf::Raw, b"c", b"d"), 1);
+
+    let (header, router) = (cluster.header(leader), cluster.store(leader).parts.as_ref().unwrap().router.clone());
+    let (sender, seen) = crossbeam_channel::bounded(1);
+    let (reader, read_header) = (router.clone(), header.clone());
+    let callback = Box::new(move |result: Result<_, _>| {
+        sender.send((result.is_ok(), reader.leases().read(&read_header).is_some())).unwrap();
+    });
+    router.write(WriteCommand { header, write: swap("c", Some("v"), "w"), callback });
+    cluster.settle();
+    assert_eq!(seen.try_recv(), Ok((false, false)), "the write fails, and no snapshot may lack it from then on");
 }
 
 #[test]

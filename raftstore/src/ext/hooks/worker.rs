@@ -111,6 +111,10 @@ pub(crate) fn on_apply_error<E: Engine>(
     error: Error,
     proposals: &mut VecDeque<Proposal>,
 ) -> Result<()> {
+    // Before any proposal fails: the next command on its keys would read a snapshot that lacks the committed write.
+    if let Some(term) = region.term {
+        worker.router.leases().halt(region.region.id, term);
+    }
     let Error::Damaged { region_id, reason } = error else { return Err(error) };
     let failed = proposals.partition_point(|proposal| proposal.index <= region.state.applied_index + 1);
     proposals.drain(..failed).for_each(|proposal| proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id }));

@@ -16,6 +16,8 @@
 //! - S-LEASE: while a lease is valid, the region has no leader of a later term.
 //! - S-READ-REGION: a lease ends before a proposal that changes its region leaves the peer. So every snapshot under it
 //!   has the lease's region.
+//! - A lease ends before a write of its term fails without being applied here. That write releases its latches, although
+//!   the other replicas apply it.
 //!
 //! Settings may differ between stores. Each follower's response states the longest lease that it supports, and the
 //! leader uses the shortest (`grants.rs`). Clock rates may differ by up to [`Config::max_clock_drift`]. A clock that
@@ -82,9 +84,10 @@ impl Lease {
         self.region.id
     }
 
-    /// Never shortens the lease, because responses may be reordered.
+    /// Never shortens the lease, because responses may be reordered. Another thread may just have ended it.
     pub(crate) fn extend(&self, until: u64) {
-        self.until.fetch_max(until, Ordering::Release);
+        let extended = |before: u64| (before != 0).then_some(before.max(until));
+        let _has_ended = self.until.fetch_update(Ordering::Release, Ordering::Relaxed, extended);
     }
 
     pub(crate) fn end(&self) {
@@ -127,9 +130,12 @@ impl Lease {
 }
 
 /// The leases of a store, and its engine.
+#[derive(Clone)]
 struct Readable<E> {
     kv: E,
     leases: OrdMap<u64, Arc<Lease>>,
+    /// By region, the last term in which its replica has halted.
+    halted: OrdMap<u64, u64>,
 }
 
 impl<E: Engine> Readable<E> {
@@ -182,7 +188,7 @@ pub struct LocalRead<S> {
 
 impl<E: Engine> Leases<E> {
     pub(crate) fn new(kv: E, metrics: Arc<Metrics>) -> Self {
-        let readable = Readable { kv, leases: OrdMap::new() };
+        let readable = Readable { kv, leases: OrdMap::new(), halted: OrdMap::new() };
         let (timing, clock, restart_delay_ticks) = Default::default();
         Leases { readable: ArcSwapOption::from_pointee(readable), timing, clock, restart_delay_ticks, metrics }
     }
@@ -248,17 +254,33 @@ impl<E: Engine> Leases<E> {
     }
 
     pub(crate) fn open(&self, lease: Arc<Lease>) {
-        self.change(|leases| leases.update(lease.region.id, lease.clone()));
+        self.change(|readable| {
+            if readable.halted.get(&lease.region.id) != Some(&lease.term) {
+                readable.leases.insert(lease.region.id, lease.clone());
+            }
+        });
     }
 
     pub(crate) fn close(&self, region_id: u64) {
-        self.change(|leases| leases.without(&region_id));
+        self.change(|readable| drop(readable.leases.remove(&region_id)));
     }
 
-    fn change(&self, change: impl Fn(&OrdMap<u64, Arc<Lease>>) -> OrdMap<u64, Arc<Lease>>) {
+    /// Ends a region's leases for the rest of `term`, because its replica cannot apply an entry of that term. The apply
+    /// worker calls it, so the peer may still try to open or extend one.
+    pub(in crate::ext) fn halt(&self, region_id: u64, term: u64) {
+        self.change(|readable| {
+            readable.halted.insert(region_id, term);
+            if let Some(lease) = readable.leases.remove(&region_id) {
+                lease.end();
+            }
+        });
+    }
+
+    fn change(&self, change: impl Fn(&mut Readable<E>)) {
         self.readable.rcu(|readable| {
-            let readable = readable.as_ref()?;
-            Some(Arc::new(Readable { kv: readable.kv.clone(), leases: change(&readable.leases) }))
+            let mut changed = Readable::clone(readable.as_ref()?);
+            change(&mut changed);
+            Some(Arc::new(changed))
         });
     }
 
@@ -344,5 +366,28 @@ impl<E: Engine> Router<E> {
     /// The leases of this store's leaders.
     pub fn leases(&self) -> &Leases<E> {
         &self.ext().leases
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::MemEngine;
+
+    use super::*;
+
+    #[test]
+    fn a_halted_replica_cannot_extend_or_open_a_lease_in_that_term() {
+        let leases = Leases::new(MemEngine::new(), Arc::default());
+        let region = Arc::new(metapb::Region { id: 1, ..Default::default() });
+        let lease_of = |term| Arc::new(Lease::new(region.clone(), metapb::Peer::default(), term, 100));
+        let first = lease_of(5);
+        leases.open(first.clone());
+        leases.halt(1, 5);
+        first.extend(200);
+        assert!(!first.is_good_at(0), "a read that has found the lease earlier must not finish");
+        leases.open(lease_of(5));
+        assert_eq!(leases.term_of(1), None);
+        leases.open(lease_of(6));
+        assert_eq!(leases.term_of(1), Some(6));
     }
 }

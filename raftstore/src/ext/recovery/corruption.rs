@@ -2,7 +2,7 @@
 //!
 //! The reader that finds an unreadable SST file notifies the peer, and the store heartbeat notifies the scheduler.
 //!
-//! - A corrupted leader transfers leadership, and serves what is readable until then.
+//! - A corrupted leader transfers leadership, and serves what is readable until then, unless it cannot apply an entry.
 //! - The replica ignores `MsgTimeoutNow`. Healthy voters elect it only if no other log is as up to date.
 //! - It still votes and appends, because its log is intact and the quorum may need it.
 //!
