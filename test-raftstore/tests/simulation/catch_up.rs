@@ -234,13 +234,16 @@ mod lasting_faults {
     #[test]
     #[ignore = "slow: make test-all PARTS=simulation"]
     fn a_slow_disk_that_the_quorum_needs_gets_a_growing_window() {
-        let outcome = on_fast_link(1, Config::default()).fill(160, 128 * KIB).run(|scenario, tick| {
-            if tick == 2 {
-                must(Driver::crash(&mut scenario.sim, 2));
-            }
-            scenario.sim.set_sync_micros(RETURNING, if tick < 10 { 100_000 } else { 2_000_000 });
-        });
-        assert!(outcome.seconds <= 30, "{outcome:?}");
+        for (regions, values, rate) in [(1, 240, 50 * MIB), (120, 1, 50 * MIB), (4, 16, MIB / 2)] {
+            let scenario = Scenario { rate, ..Scenario::new(regions, Config::default()) };
+            let outcome = scenario.fill(values, 128 * KIB).run(|scenario, tick| {
+                if tick == 2 {
+                    must(Driver::crash(&mut scenario.sim, 2));
+                }
+                scenario.sim.set_sync_micros(RETURNING, if tick < 10 { 100_000 } else { 2_000_000 });
+            });
+            assert!(outcome.seconds <= 35 && outcome.traffic <= 1.2, "{regions} regions: {outcome:?}");
+        }
     }
 
     #[test]

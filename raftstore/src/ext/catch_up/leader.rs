@@ -224,12 +224,14 @@ impl<E: Engine> Peer<E> {
     fn send_backlog_entries(&mut self, follower: &mut Follower, entries: Vec<Entry>) -> u64 {
         let Some(last) = entries.last().cloned() else { return 0 };
         let (bytes, first_index) = (entries.iter().map(entry_size).sum(), entries[0].index);
+        // Once its last batch is sent, the follower counts as current.
+        let blocks_commits = self.quorum_needs(follower);
         if !self.node.send_entries(follower.id, entries) {
             follower.paused_until = self.ticks.now() + MIN_PATIENCE;
         } else if first_index <= self.node.raft.committed() {
             self.node.store().catch_up_terms.remember(&last);
             let mut flight = follower.budget.state().window.on_sent(bytes, self.ticks.now());
-            flight.blocks_commits = self.quorum_needs(follower);
+            flight.blocks_commits = blocks_commits;
             follower.batches.push_back(Batch { last_index: last.index, flight });
             follower.sent_bytes += bytes;
             follower.sent_entries += last.index + 1 - first_index;
