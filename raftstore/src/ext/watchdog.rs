@@ -21,6 +21,7 @@
 //! - A command that may be in the log ends as [`Refusal::OutcomeUnknown`]. It is not withdrawn.
 //! - A write's guard is released early only if its term is over. Every later snapshot then follows an entry of a later
 //!   term, which decides the write. While the peer leads, the guard outlives the response.
+//! - If a failed stage drops a write, the lease of its term ends before its guard is released.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +32,7 @@ use futures_channel::oneshot;
 use raft_core::Role;
 use storage::{Engine, kv::WriteGuard};
 
+use super::lease::Leases;
 use crate::{batch::Router, config::Config, peer::PeerStatus, refusal::Refusal};
 
 /// How long a leader may apply nothing while a request waits: 12 s by default. That leaves time for several very slow
@@ -65,6 +67,28 @@ pub(crate) struct Responder<T>(Mutex<Parts<T>>);
 struct Parts<T> {
     guard: Option<WriteGuard>,
     sender: Option<oneshot::Sender<Result<T, Refusal>>>,
+    /// The leases, and the region and term of the guard's write.
+    lease: Option<(Arc<dyn Halt>, u64, u64)>,
+}
+
+impl<T> Drop for Parts<T> {
+    /// A guard is left only if a stage has failed or panicked. Its write may be committed, and never be applied here.
+    fn drop(&mut self) {
+        if let (Some(_), Some((leases, region_id, term))) = (&self.guard, &self.lease) {
+            leases.halt(*region_id, *term);
+        }
+    }
+}
+
+/// The [`Leases`] of any engine.
+trait Halt: Send + Sync {
+    fn halt(&self, region_id: u64, term: u64);
+}
+
+impl<E: Engine> Halt for Leases<E> {
+    fn halt(&self, region_id: u64, term: u64) {
+        Leases::halt(self, region_id, term);
+    }
 }
 
 impl<T> Responder<T> {
@@ -258,7 +282,7 @@ impl<E: Engine> Router<E> {
             }
         }
         let (sender, response) = oneshot::channel();
-        let responder = Arc::new(Responder(Mutex::new(Parts { guard, sender: Some(sender) })));
+        let responder = Arc::new(Responder(Mutex::new(Parts { guard, sender: Some(sender), lease: None })));
         let Watchdog { limits, state } = &self.ext().watchdog;
         let mut state = lock(state);
         if state.unhandled_ticks >= limits.without_progress {
@@ -280,6 +304,10 @@ impl<E: Engine> Router<E> {
             return Err(too_slow(region_id));
         }
         state.waits.push(wait);
+        drop(state);
+        if let WaitKind::Write { term: term @ 1.. } = kind {
+            lock(&responder.0).lease = Some((self.ext().leases.clone(), region_id, term));
+        }
         Ok((responder, response))
     }
 

@@ -28,7 +28,7 @@ use crate::{
 const LENGTH: u64 = 100;
 
 #[derive(Default)]
-struct SetClock(AtomicU64);
+pub struct SetClock(AtomicU64);
 
 impl SetClock {
     fn set(&self, now: u64) {
@@ -42,20 +42,25 @@ impl Clock for SetClock {
     }
 }
 
-/// A cluster with a leader whose region nobody has read yet.
-fn cluster() -> (Cluster, u64, Arc<SetClock>) {
-    let mut cluster = Cluster::with_config(Layout::default(), Config::default());
+pub fn start_leases(cluster: &Cluster) -> Arc<SetClock> {
     let clock = Arc::new(SetClock::default());
     clock.set(1000);
     for store in &cluster.stores {
         let router = &store.parts.as_ref().unwrap().router;
         router.leases().start(clock.clone(), Duration::from_nanos(LENGTH));
     }
+    clock
+}
+
+/// A cluster with a leader whose region nobody has read yet.
+fn cluster() -> (Cluster, u64, Arc<SetClock>) {
+    let mut cluster = Cluster::with_config(Layout::default(), Config::default());
+    let clock = start_leases(&cluster);
     let leader = cluster.elect(None);
     (cluster, leader, clock)
 }
 
-fn has_lease(cluster: &Cluster, store: u64) -> bool {
+pub fn has_lease(cluster: &Cluster, store: u64) -> bool {
     let parts = cluster.stores[store as usize - 1].parts.as_ref().unwrap();
     parts.router.leases().term_of(cluster.regions[0].id).is_some()
 }

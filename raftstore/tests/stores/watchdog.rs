@@ -22,6 +22,7 @@ use storage::{
 
 use crate::{
     common::{Cluster, put},
+    lease::{has_lease, start_leases},
     transfer::transfer_to,
 };
 
@@ -209,6 +210,21 @@ fn a_deposed_leader_that_cannot_apply_redirects_at_once_and_responds_in_time() {
     test.cluster.tick(ELECTION);
     assert!(committed.error().undetermined_result.is_some());
     assert!(!test.has_pending_commit());
+}
+
+#[test]
+fn no_read_misses_a_commit_that_a_failed_stage_has_dropped() {
+    let mut test = Fixture::new();
+    start_leases(&test.cluster);
+    assert!(test.run(get()).response().not_found);
+    test.cluster.lazy.insert(test.leader);
+    let mut committed = test.run(one_phase_commit(3));
+    assert!(committed.poll().is_none() && has_lease(&test.cluster, test.leader));
+    // As after a panic: the worker's queue is dropped, with the callback in it.
+    test.cluster.store(test.leader).parts.as_mut().unwrap().apply_workers.clear();
+    assert!(committed.error().undetermined_result.is_some());
+    let mut read = test.run(get());
+    assert!(read.poll().is_none(), "the other replicas have the value, but the read returned {:?}", read.response());
 }
 
 #[test]

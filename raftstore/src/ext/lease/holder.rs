@@ -6,7 +6,7 @@
 //! - when the leader steps down or is destroyed;
 //! - for the rest of the term, when the leader sends `MsgTimeoutNow`, which may arrive late and bypasses all timeouts;
 //! - from the proposal of an epoch change until it is applied;
-//! - when the replica halts before an entry that it cannot apply ([`Leases::halt`]).
+//! - when the replica cannot apply an entry, or a failed stage drops a write ([`Leases::halt`]).
 
 use std::sync::Arc;
 

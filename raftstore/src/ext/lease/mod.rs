@@ -16,8 +16,8 @@
 //! - S-LEASE: while a lease is valid, the region has no leader of a later term.
 //! - S-READ-REGION: a lease ends before a proposal that changes its region leaves the peer. So every snapshot under it
 //!   has the lease's region.
-//! - A lease ends before a write of its term fails without being applied here. That write releases its latches, although
-//!   the other replicas apply it.
+//! - A lease ends before a write of its term releases its latches without being applied here, because the other
+//!   replicas may apply it.
 //!
 //! Settings may differ between stores. Each follower's response states the longest lease that it supports, and the
 //! leader uses the shortest (`grants.rs`). Clock rates may differ by up to [`Config::max_clock_drift`]. A clock that
@@ -36,7 +36,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use proto::{extpb::Envelope, metapb};
 use storage::Engine;
 
@@ -134,8 +134,8 @@ impl Lease {
 struct Readable<E> {
     kv: E,
     leases: OrdMap<u64, Arc<Lease>>,
-    /// By region, the last term in which its replica has halted.
-    halted: OrdMap<u64, u64>,
+    /// The regions and terms for which no lease may be opened any more.
+    halted: OrdSet<(u64, u64)>,
 }
 
 impl<E: Engine> Readable<E> {
@@ -188,7 +188,7 @@ pub struct LocalRead<S> {
 
 impl<E: Engine> Leases<E> {
     pub(crate) fn new(kv: E, metrics: Arc<Metrics>) -> Self {
-        let readable = Readable { kv, leases: OrdMap::new(), halted: OrdMap::new() };
+        let readable = Readable { kv, leases: OrdMap::new(), halted: OrdSet::new() };
         let (timing, clock, restart_delay_ticks) = Default::default();
         Leases { readable: ArcSwapOption::from_pointee(readable), timing, clock, restart_delay_ticks, metrics }
     }
@@ -255,9 +255,10 @@ impl<E: Engine> Leases<E> {
 
     pub(crate) fn open(&self, lease: Arc<Lease>) {
         self.change(|readable| {
-            if readable.halted.get(&lease.region.id) != Some(&lease.term) {
-                readable.leases.insert(lease.region.id, lease.clone());
+            if readable.halted.contains(&(lease.region.id, lease.term)) {
+                lease.end();
             }
+            readable.leases.insert(lease.region.id, lease.clone());
         });
     }
 
@@ -265,12 +266,12 @@ impl<E: Engine> Leases<E> {
         self.change(|readable| drop(readable.leases.remove(&region_id)));
     }
 
-    /// Ends a region's leases for the rest of `term`, because its replica cannot apply an entry of that term. The apply
-    /// worker calls it, so the peer may still try to open or extend one.
+    /// Ends a region's leases for the rest of `term`, because its replica may never apply a write of that term. Any
+    /// thread calls it, so the peer may still try to open or extend one.
     pub(in crate::ext) fn halt(&self, region_id: u64, term: u64) {
         self.change(|readable| {
-            readable.halted.insert(region_id, term);
-            if let Some(lease) = readable.leases.remove(&region_id) {
+            readable.halted.insert((region_id, term));
+            if let Some(lease) = readable.leases.get(&region_id).filter(|lease| lease.term == term) {
                 lease.end();
             }
         });
@@ -388,6 +389,7 @@ mod tests {
         leases.open(lease_of(5));
         assert_eq!(leases.term_of(1), None);
         leases.open(lease_of(6));
+        leases.halt(1, 5);
         assert_eq!(leases.term_of(1), Some(6));
     }
 }

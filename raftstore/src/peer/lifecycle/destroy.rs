@@ -210,11 +210,12 @@ impl<E: Engine> Peer<E> {
     /// Enters `lifecycle`, stops serving and fails all pending requests.
     fn stop(&mut self, lifecycle: Lifecycle) {
         self.membership.lifecycle = lifecycle;
+        // First, so that no lease outlasts the latches of the failed writes.
+        hooks::on_stop(self);
         let gone = Refusal::RegionNotFound { region_id: self.region.id };
         self.proposals.fail_all(self.region.id, &self.context.metrics);
         self.reads.refuse(&gone);
         self.splits.refuse(&gone);
-        hooks::on_stop(self);
     }
 
     /// Rejects or drops a message that reaches a stopped peer.
