@@ -132,6 +132,7 @@ impl<E: Engine> Cluster<E> {
             version,
             split_keys,
             is_resumed: false,
+            offered_in: None,
             last_step: None,
         };
         let impossible = self.regions().get(region_id).map(|region| self.checked_step(&operator, region));

@@ -11,7 +11,7 @@ use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResponse, SplitRegion, TransferLeader};
 use storage::Engine;
 
-use super::{Author, Operator, OperatorKind, Step, leads};
+use super::{Author, OperatorKind, Step, leads};
 use crate::ext::hooks;
 use crate::state::placement::space::is_full;
 use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
@@ -157,21 +157,24 @@ impl<E: Engine> Cluster<E> {
         Cow::Owned(region)
     }
 
-    /// Gives a resumed operator's missing peer a new id, because an earlier scheduler may have added and removed the
-    /// old one. This is checked before every step: the peer may be listed only in a deposed leader's heartbeat.
+    /// Gives an operator's missing peer a new id if the old one may have been added and removed, because a store never
+    /// recreates a removed peer. An earlier scheduler may have done that, or a leader after a majority loss. This is
+    /// checked before every step: the peer may be listed only in a deposed leader's heartbeat.
     fn renew_peer_id(&mut self, region_id: u64) -> Result<()> {
-        let Some(operator) = self.operators.running.get(&region_id).filter(|operator| operator.is_resumed) else {
+        let (Some(operator), Some(region)) = (self.operators.running.get(&region_id), self.regions.get(region_id))
+        else {
             return Ok(());
         };
-        let region = self.regions.get(region_id);
-        let has_peer =
-            |store_id| region.is_some_and(|region| region.meta.peers.iter().any(|peer| peer.store_id == store_id));
+        let has_peer = |store_id| region.meta.peers.iter().any(|peer| peer.store_id == store_id);
         if operator.new_peer == 0 || operator.kind.added_store().is_none_or(has_peer) {
             return Ok(());
         }
-        let new_peer = self.alloc_ids(1)?;
-        let renew = |operator: &mut Operator| (operator.new_peer, operator.is_resumed) = (new_peer, false);
-        self.operators.running.entry(region_id).and_modify(renew);
+        let conf_ver = region.epoch().conf_ver;
+        let may_be_used = operator.is_resumed || operator.offered_in.is_some_and(|offered| offered != conf_ver);
+        let new_peer = if may_be_used { self.alloc_ids(1)? } else { operator.new_peer };
+        self.operators.running.entry(region_id).and_modify(|operator| {
+            (operator.new_peer, operator.is_resumed, operator.offered_in) = (new_peer, false, Some(conf_ver));
+        });
         Ok(())
     }
 }

@@ -193,6 +193,8 @@ pub struct Operator {
     pub(super) split_keys: Vec<Bytes>,
     /// Whether it was loaded from disk, so that `new_peer` may have been used already.
     pub(super) is_resumed: bool,
+    /// The `conf_ver` in which a step may have added `new_peer`.
+    pub(super) offered_in: Option<u64>,
     /// The step that was dispatched last.
     pub(crate) last_step: Option<Step>,
 }

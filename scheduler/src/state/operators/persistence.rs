@@ -73,6 +73,7 @@ fn from_record(record: OperatorRecord) -> Option<Operator> {
         version: record.version,
         split_keys: record.split_keys,
         is_resumed: true,
+        offered_in: None,
         last_step: None,
     })
 }

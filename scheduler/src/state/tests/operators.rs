@@ -99,6 +99,21 @@ fn a_new_peer_learns_before_it_votes() {
 }
 
 #[test]
+fn an_operator_never_adds_a_removed_peer_again() {
+    for kind in [OperatorKind::AddPeer { store_id: 4, learner: false }, OperatorKind::MovePeer { from: 2, to: 4 }] {
+        let (mut cluster, mut info) = cluster();
+        cluster.add_operator(1, kind, 0).unwrap();
+        let offered = |response: RegionHeartbeatResponse| response.change_peer.unwrap().peer.unwrap().id;
+        let first = offered(report(&mut cluster, &info, 1));
+        // The peer is added, and a leader removes it after a majority loss. No heartbeat has listed it.
+        info.meta.region_epoch.as_mut().unwrap().conf_ver += 2;
+        let second = offered(report(&mut cluster, &info, 1));
+        assert_ne!(second, first, "{kind}");
+        assert_eq!(offered(report(&mut cluster, &info, 1)), second, "{kind}");
+    }
+}
+
+#[test]
 fn a_learner_gets_no_vote_while_it_lags() {
     for kind in [OperatorKind::AddPeer { store_id: 4, learner: false }, OperatorKind::MovePeer { from: 2, to: 4 }] {
         let (mut cluster, mut info) = cluster();
