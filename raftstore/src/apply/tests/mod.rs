@@ -1,6 +1,8 @@
 //! Tests of the apply worker alone: tasks go in, and the engine, the responses and the reports are checked.
 
 mod entries;
+#[cfg(not(core_only))]
+mod last_copies;
 mod regions;
 #[cfg(not(core_only))]
 mod sessions;

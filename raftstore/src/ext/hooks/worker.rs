@@ -11,10 +11,7 @@ use crate::{
     command::Write,
     error::{Error, Result},
     event::Interest,
-    ext::{
-        recovery::{new_log::copy_uninitialized_vote, quarantine},
-        safe_points,
-    },
+    ext::{recovery::new_log::copy_uninitialized_vote, safe_points},
     message::{ApplyWork, Proposal},
     refusal::Refusal,
 };
@@ -33,10 +30,7 @@ pub(crate) fn before_apply_round<E: Engine>(worker: &mut ApplyWorker<E>) -> usiz
 pub(crate) fn on_apply_work<E: Engine>(worker: &mut ApplyWorker<E>, work: ApplyWork) -> Result<Option<ApplyWork>> {
     match &work {
         ApplyWork::Follow { region_id, interest } => worker.follow(*region_id, *interest)?,
-        ApplyWork::SetAside { ranges, .. } => {
-            worker.flush()?;
-            quarantine::copy_ranges(&worker.kv, ranges, &worker.metrics, &worker.logger)?;
-        }
+        ApplyWork::SetAside { region_id, ranges } => worker.quarantine_last_copies(*region_id, ranges)?,
         ApplyWork::Entries(_) | ApplyWork::Snapshot(_) | ApplyWork::Reload(_) | ApplyWork::Destroy(_) => {
             return Ok(Some(work));
         }

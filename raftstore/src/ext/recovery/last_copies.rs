@@ -7,13 +7,18 @@
 //!
 //! All its data is quarantined if the members that removed it have since lost their majority.
 
+use bytes::Bytes;
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
 use storage::Engine;
 
+use super::quarantine;
 use crate::{
+    apply::ApplyWorker,
     env::KnownRegion,
+    error::Result,
     message::ApplyWork,
     peer::{Effects, Peer},
+    records::region_in,
     region::{common_range, has_quorum_without, peer_on_store},
 };
 
@@ -45,5 +50,21 @@ impl<E: Engine> Peer<E> {
         if !ranges.is_empty() {
             effects.apply.push(ApplyWork::SetAside { region_id: self.region.id, ranges });
         }
+    }
+}
+
+impl<E: Engine> ApplyWorker<E> {
+    /// Quarantines the part of `ranges` that the region still has. A split may have been applied since the peer chose
+    /// them, and the removal leaves the new regions' data alone.
+    pub(in crate::ext) fn quarantine_last_copies(&mut self, region_id: u64, ranges: &[(Bytes, Bytes)]) -> Result<()> {
+        self.flush()?;
+        // A peer that has applied its removal meanwhile has no data left.
+        let Some(own) = region_in(&self.kv, region_id)? else { return Ok(()) };
+        let kept = ranges
+            .iter()
+            .cloned()
+            .map(|(start_key, end_key)| common_range(&own, &Region { start_key, end_key, ..Default::default() }));
+        let kept = Vec::from_iter(kept.filter(|(start, end)| end.is_empty() || start < end));
+        quarantine::copy_ranges(&self.kv, &kept, &self.metrics, &self.logger).map(drop)
     }
 }
