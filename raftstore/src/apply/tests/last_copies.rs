@@ -1,13 +1,14 @@
 //! Quarantining the data of a peer that is being removed.
 
 use bytes::Bytes;
-use proto::metapb::Region;
+use proto::{metapb::Region, raft_serverpb::PeerState};
 use storage::Cf;
 
 use super::Applier;
 use crate::{
     fixture::{REGION, peer, region},
     message::{ApplyWork, DestroyTask},
+    records::put_region,
 };
 
 #[test]
@@ -22,4 +23,15 @@ fn keys_that_a_split_has_given_away_are_not_quarantined() {
     let destroy = ApplyWork::Destroy(DestroyTask { region: own, peer: peer(11) });
     applier.run([quarantine(), destroy, quarantine()]).unwrap();
     assert_eq!(applier.worker.metrics.pairs_set_aside.get(), Cf::DATA.len() as u64, "only the key d, and only once");
+}
+
+#[test]
+fn a_frozen_merge_source_is_quarantined() {
+    let own = region(&[11, 12, 13]);
+    let mut applier = Applier::of(&own);
+    applier.store.write_kv(|batch| put_region(batch, &own, PeerState::Merging));
+    applier.store.put_keys(&["d"]);
+    let ranges = vec![(own.start_key, own.end_key)];
+    applier.run([ApplyWork::SetAside { region_id: REGION, ranges }]).unwrap();
+    assert_eq!(applier.worker.metrics.pairs_set_aside.get(), Cf::DATA.len() as u64);
 }

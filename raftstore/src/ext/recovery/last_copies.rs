@@ -8,7 +8,10 @@
 //! All its data is quarantined if the members that removed it have since lost their majority.
 
 use bytes::Bytes;
-use proto::{metapb::Region, raft_serverpb::RaftMessage};
+use proto::{
+    metapb::Region,
+    raft_serverpb::{PeerState, RaftMessage},
+};
 use storage::Engine;
 
 use super::quarantine;
@@ -18,7 +21,7 @@ use crate::{
     error::Result,
     message::ApplyWork,
     peer::{Effects, Peer},
-    records::region_in,
+    records::region_state,
     region::{common_range, has_quorum_without, peer_on_store},
 };
 
@@ -55,11 +58,12 @@ impl<E: Engine> Peer<E> {
 
 impl<E: Engine> ApplyWorker<E> {
     /// Quarantines the part of `ranges` that the region still has. A split may have been applied since the peer chose
-    /// them, and the removal leaves the new regions' data alone.
+    /// them, and the removal deletes no keys that it has given away.
     pub(in crate::ext) fn quarantine_last_copies(&mut self, region_id: u64, ranges: &[(Bytes, Bytes)]) -> Result<()> {
         self.flush()?;
         // A peer that has applied its removal meanwhile has no data left.
-        let Some(own) = region_in(&self.kv, region_id)? else { return Ok(()) };
+        let record = region_state(&self.kv, region_id)?.filter(|record| record.state() != PeerState::Tombstone);
+        let Some(own) = record.and_then(|record| record.region) else { return Ok(()) };
         let kept = ranges
             .iter()
             .cloned()
