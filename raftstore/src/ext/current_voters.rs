@@ -4,6 +4,9 @@
 //! region commits thousands in a round trip, and a hundred large ones can take a minute. Learners are included, because
 //! they may be about to vote.
 //!
+//! The leader also tracks whether a quorum responds. Its role does not show that in time: after slow syncs, check-quorum
+//! waits for tens of seconds.
+//!
 //! Owner: the peer, which publishes the result for the health report. Invariant: a voter is listed only after it has
 //! acknowledged those entries to this leader.
 
@@ -12,7 +15,11 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-use proto::metapb;
+use proto::{
+    eraftpb::{Message, MessageType},
+    metapb,
+};
+use raft_core::quorum::VoteResult;
 use storage::Engine;
 
 use crate::peer::Peer;
@@ -25,17 +32,32 @@ const PERIOD_TICKS: u64 = 30;
 pub(crate) struct CurrentVoters {
     /// The commit index at the start of the previous period and of this one; `None` unless it leads and is awake.
     committed: Option<[u64; 2]>,
+    /// The members that have responded lately, and the ticks for which that still counts.
+    responders: Vec<(u64, usize)>,
     /// A copy of what is published, so that a tick without a change takes no lock.
-    stores: Vec<u64>,
+    published: Voters,
 }
 
-/// For each region that this store leads: the stores of its current voters, including this one.
+/// What a leader publishes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Voters {
+    /// The stores of the current voters, including this one.
+    pub(super) current: Vec<u64>,
+    /// Whether no quorum has responded for two election timeouts.
+    is_quorum_silent: bool,
+}
+
+/// The voters of each region that this store leads.
 #[derive(Debug, Default)]
-pub(crate) struct PublishedVoters(Mutex<BTreeMap<u64, Vec<u64>>>);
+pub(crate) struct PublishedVoters(Mutex<BTreeMap<u64, Voters>>);
 
 impl PublishedVoters {
-    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<u64>>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Voters>> {
         self.0.lock().expect("invariant: the lock is not poisoned")
+    }
+
+    pub(super) fn is_quorum_silent(&self, region_id: u64) -> bool {
+        self.lock().get(&region_id).is_some_and(|voters| voters.is_quorum_silent)
     }
 }
 
@@ -45,13 +67,41 @@ impl<E: Engine> Peer<E> {
         if !self.is_leader() {
             return self.withdraw_current_voters();
         }
+        if self.ext.current_voters.committed.is_none() {
+            // After an election or hibernation, the members have had no time to respond.
+            self.ext.current_voters.responders = self.region.peers.iter().map(|it| (it.id, self.patience())).collect();
+        }
         let index = self.node.raft.committed();
         let committed = self.ext.current_voters.committed.get_or_insert([index; 2]);
         if self.ticks.now().is_multiple_of(PERIOD_TICKS) {
             *committed = [committed[1], index];
         }
         let required = committed[0];
+        self.ext.current_voters.responders.retain_mut(|(_, ticks)| {
+            *ticks -= 1;
+            *ticks > 0
+        });
         self.publish_voters_with(required);
+    }
+
+    /// Called for every message that Raft gets.
+    pub(in crate::ext) fn track_response(&mut self, message: &Message) {
+        if !matches!(message.msg_type(), MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse) {
+            return;
+        }
+        let patience = self.patience();
+        self.ext.current_voters.responders.retain(|(id, _)| *id != message.from);
+        self.ext.current_voters.responders.push((message.from, patience));
+    }
+
+    fn patience(&self) -> usize {
+        2 * self.context.config.election_ticks
+    }
+
+    /// Asks Raft for the voters, because after a majority loss it no longer counts the lost ones.
+    fn is_quorum_silent(&self) -> bool {
+        let has_responded = |id| id == self.peer.id || self.ext.current_voters.responders.iter().any(|it| it.0 == id);
+        self.node.raft.tracker().voters().vote_result(|id| Some(has_responded(id))) != VoteResult::Won
     }
 
     /// The ticks end with hibernation, so from then on a voter needs the whole log.
@@ -62,7 +112,7 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(in crate::ext) fn withdraw_current_voters(&mut self) {
-        if !std::mem::take(&mut self.ext.current_voters).stores.is_empty() {
+        if !std::mem::take(&mut self.ext.current_voters).published.current.is_empty() {
             self.context.meta.ext.current_voters.lock().remove(&self.region.id);
         }
     }
@@ -75,9 +125,11 @@ impl<E: Engine> Peer<E> {
             peer.id == self.peer.id || has_entries()
         };
         let stores = self.region.peers.iter().filter(is_current).map(|peer| peer.store_id);
-        if !stores.clone().eq(self.ext.current_voters.stores.iter().copied()) {
-            self.ext.current_voters.stores = stores.collect();
-            self.context.meta.ext.current_voters.lock().insert(self.region.id, self.ext.current_voters.stores.clone());
+        let (published, is_quorum_silent) = (&self.ext.current_voters.published, self.is_quorum_silent());
+        if is_quorum_silent != published.is_quorum_silent || !stores.clone().eq(published.current.iter().copied()) {
+            let voters = Voters { current: stores.collect(), is_quorum_silent };
+            self.context.meta.ext.current_voters.lock().insert(self.region.id, voters.clone());
+            self.ext.current_voters.published = voters;
         }
     }
 }

@@ -52,9 +52,12 @@ impl HealthReporter {
         for leader in statuses.into_iter().filter(|status| status.role == Role::Leader) {
             let (region, id) = (&leader.region, leader.region.id);
             self.applied.insert(id, leader.applied);
-            // A leader that is awake steps down when it loses its quorum. A hibernating one does not notice.
-            let has_quorum = !leader.asleep || has_quorum_without(region, |peer| unheard.contains(&peer.store_id));
             let has_advanced = applied_before.get(&id).is_some_and(|before| *before < leader.applied);
+            // A hibernating leader gets no responses, so its followers' stores stand in for them.
+            let has_quorum = match leader.asleep {
+                true => has_quorum_without(region, |peer| unheard.contains(&peer.store_id)),
+                false => has_advanced || !router.meta().ext.current_voters.is_quorum_silent(id),
+            };
             let is_stalled = leader.applied < leader.last && !has_advanced;
             if !has_quorum || is_stalled || frozen.contains(&id) {
                 continue;
@@ -82,8 +85,9 @@ impl HealthReporter {
         report.unapplied.extend(self.unapplied[0].keys());
         let (unheard, published) = (router.unheard_stores(), router.meta().ext.current_voters.lock());
         for region_id in &health.serving_regions {
+            let current = published.get(region_id).into_iter().flat_map(|voters| &voters.current);
             // An idle leader does not notice that a follower has stopped.
-            for store_id in published.get(region_id).into_iter().flatten().filter(|id| !unheard.contains(id)) {
+            for store_id in current.filter(|id| !unheard.contains(id)) {
                 report.current.entry(*store_id).or_default().ids.push(*region_id);
             }
         }

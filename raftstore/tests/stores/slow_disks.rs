@@ -267,6 +267,25 @@ fn health_names_very_slow_disks_if_most_are_and_leadership_stays() {
 }
 
 #[test]
+fn health_stops_confirming_a_slow_leader_long_before_it_steps_down() {
+    let (mut cluster, leader, [first, second]) = cluster();
+    run(&mut cluster, &[leader, first, second], 4 * SECOND, 40, write_each_second);
+    run(&mut cluster, &[], 0, 1, |_, _| ());
+    let leader = cluster.leader().unwrap();
+    let is_confirmed = |cluster: &mut Cluster| {
+        cluster.tick(2 * SECOND);
+        let status = status(cluster, leader);
+        assert!(status.role == raft_core::Role::Leader && !status.asleep && status.applied == status.last);
+        HealthReporter::new(leader).report(router(cluster, leader)).serving_regions.contains(&status.region.id)
+    };
+    // Only the responses are lost, so the stores still hear each other.
+    cluster.lost = Box::new(move |it| it.to_peer.unwrap().store_id == leader && it.message.is_some());
+    assert!(!is_confirmed(&mut cluster));
+    cluster.lost = Box::new(|_| false);
+    assert!(is_confirmed(&mut cluster));
+}
+
+#[test]
 fn a_probe_reaches_the_kv_engine_and_queues_a_task_only_for_a_released_driver() {
     for (watches_probes, tasks) in [(true, 0), (false, 1)] {
         let (mut cluster, _, [store, _]) = cluster();

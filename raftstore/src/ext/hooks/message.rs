@@ -107,6 +107,7 @@ pub(crate) fn before_step<E: Engine>(peer: &mut Peer<E>, message: &mut eraftpb::
         return false;
     }
     peer.reset_priority_for_transfer(message);
+    peer.track_response(message);
     true
 }
 
