@@ -80,6 +80,10 @@ impl Delays {
         self.0.get(&store).filter(|delay| now % delay.period < delay.active).map_or(0, |delay| delay.length)
     }
 
+    fn length_ms(&self, store: u64) -> u64 {
+        self.0.get(&store).map_or(0, |delay| delay.length / 1_000)
+    }
+
     fn longest_ms(&self) -> u64 {
         self.0.values().map(|delay| delay.length / 1_000).max().unwrap_or(0)
     }
@@ -126,6 +130,8 @@ impl Slowness {
 struct Writer {
     response: Option<Receiver<u64>>,
     next_ms: u64,
+    /// The time between writes, if that exceeds [`WRITE_INTERVAL_MS`].
+    interval_ms: u64,
     has_seen_leader: bool,
     /// How many writes have succeeded, and the latest term.
     served: u32,
@@ -149,7 +155,7 @@ impl Writer {
             None if now_ms(sim) < self.next_ms => {}
             None => {
                 let (sender, receiver) = channel();
-                (self.response, self.next_ms) = (Some(receiver), now_ms(sim) + WRITE_INTERVAL_MS);
+                (self.response, self.next_ms) = (Some(receiver), now_ms(sim) + self.interval_ms.max(WRITE_INTERVAL_MS));
                 write(sim, region, sender)?;
             }
         }
@@ -246,9 +252,16 @@ impl Latency {
     /// add meanwhile. A reduced quota is raised to twice as much.
     fn fit_quota_to_writes(&self, sim: &Simulation, store: u64) {
         let (Some(small), Some(running)) = (small_entry_quota(sim, store), &sim.stores[&store].running) else { return };
-        let sync_ms = self.slowness.syncs.0.get(&store).map_or(0, |delay| delay.length / 1_000);
+        let sync_ms = self.slowness.syncs.length_ms(store);
         let bytes_per_sync = sim.newest_regions().len() as u64 * WRITE_BYTES * sync_ms / WRITE_INTERVAL_MS;
         running.parts.router.set_entry_quotas(small.max(2 * bytes_per_sync));
+    }
+
+    /// The time between a region's writes at which they fill the largest catch-up window, half of `max_inflight_bytes`,
+    /// in one round trip. All regions share that window, so no store could catch up with faster writes.
+    fn fastest_write_interval_ms(&self, sim: &Simulation, store: u64) -> u64 {
+        let round_trip_ms = 2 * (self.slowness.syncs.length_ms(store) + self.slowness.links.longest_ms());
+        sim.newest_regions().len() as u64 * WRITE_BYTES * round_trip_ms / (sim.config.max_inflight_bytes / 2)
     }
 
     fn catch_up_bound_ms(&self) -> u64 {
@@ -257,9 +270,10 @@ impl Latency {
 
     /// Returns whether the store has caught up in all its regions.
     fn step_catch_up(&mut self, sim: &mut Simulation, store: u64, elapsed_ms: u64) -> Result<bool, Broken> {
-        let mut lagging = None;
+        let (mut lagging, interval_ms) = (None, self.fastest_write_interval_ms(sim, store));
         for region in sim.newest_regions().iter().filter(|region| peer_on_store(region, store).is_some()) {
             let writer = self.writers.entry(region.id).or_default();
+            writer.interval_ms = interval_ms;
             writer.step(sim, region, false)?;
             let commit = sim.view.region(region.id).map(|peer| peer.commit).max().unwrap_or(0);
             let target = *writer.target.get_or_insert(commit);
@@ -360,5 +374,24 @@ impl Workload for Latency {
             _ => "the trial with slow disks or links has not ended".to_owned(),
         };
         Some(("L-SLOW", reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::false_alarms::{pace, settled};
+    use super::*;
+
+    #[test]
+    fn writes_slow_down_only_if_the_catch_up_window_cannot_carry_them() {
+        for (max_inflight_bytes, slow_store, are_slower) in [(1_200, 1, true), (1_200, 2, false), (1 << 20, 1, false)] {
+            let mut sim = settled(3, 3);
+            let mut latency = Latency::new(&mut sim, pace());
+            sim.config.max_inflight_bytes = max_inflight_bytes;
+            latency.slowness.syncs.0.insert(slow_store, Delay { length: 3_000_000, active: 1, period: 1 });
+            latency.step_catch_up(&mut sim, 1, 0).unwrap();
+            let next_ms = latency.writers.values().map(|writer| writer.next_ms).min().unwrap();
+            assert_eq!(next_ms > now_ms(&sim) + WRITE_INTERVAL_MS, are_slower);
+        }
     }
 }
