@@ -50,12 +50,13 @@ fn a_region_may_wait_for_replicas_that_full_stores_have_yet_to_create() {
 }
 
 #[test]
-fn an_outage_ends_if_only_the_newest_configuration_needs_the_store() {
+fn a_store_is_spared_if_only_the_newest_configuration_needs_it() {
     let mut sim = settled(3, 2);
     let store = sim.regions()[0].peers[0].store_id;
     // No running replica has applied the conf change that left two voters.
     sim.view.peers.values_mut().for_each(|peer| peer.voters.iter_mut().for_each(Vec::clear));
     assert!(is_needed(&sim, store));
+    assert!(!may_lose_log(&sim, store));
 }
 
 #[test]

@@ -23,7 +23,10 @@ mod wrong_clocks;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
+use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
+use raftstore::membership::conf_state;
+use raftstore::region::peer_on_store;
 
 use super::features::Feature;
 use super::run::Run;
@@ -118,7 +121,7 @@ pub(super) fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> b
     peer.voters.iter().any(|voters| !voters.is_empty() && 2 * voters.iter().filter(&counts).count() <= voters.len())
 }
 
-/// Whether every configuration that a running replica uses has a quorum of intact replicas without `store`.
+/// Whether every configuration that some replica uses has a quorum of intact replicas without `store`.
 fn is_dispensable(sim: &Simulation, store: u64) -> bool {
     let mut corrupted = Vec::from_iter(replicas_in(sim, PeerState::Unavailable).into_iter().map(|(store, _)| store));
     let is_damaged = |store: &&SimStore| store.ext.damage.is_some() || store.unreadable_pairs().next().is_some();
@@ -129,6 +132,12 @@ fn is_dispensable(sim: &Simulation, store: u64) -> bool {
     };
     let has_other_replica =
         |region: u64| sim.view.region(region).any(|peer| peer.key.store != store && peer.applied > 0);
+    // The only member that has applied the last conf change may be down, or not have run since its restart.
+    let needs_it = |region: &Region| {
+        let (own, state) = (peer_on_store(region, store), conf_state(region));
+        let halves = [state.voters, state.voters_outgoing];
+        own.is_some_and(|own| halves.iter().any(|voters| voters.len() <= 2 && voters.contains(&own.id)))
+    };
     sim.view.peers.values().all(|peer| !lacks_quorum(peer, |voter| is_intact(peer.key.region, **voter)))
-        && sim.newest_regions().iter().all(|region| has_other_replica(region.id))
+        && sim.newest_regions().iter().all(|region| has_other_replica(region.id) && !needs_it(region))
 }

@@ -7,10 +7,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
-use raftstore::membership::conf_state;
-use raftstore::region::peer_on_store;
 use scheduler::state::{Error, OperatorKind};
 
 use super::super::run::Run;
@@ -72,20 +69,15 @@ impl Outage {
     }
 }
 
-/// The store that is down may be the only member that has applied a region's last conf change.
+/// Whether some region, or the scheduler, cannot do without a store.
 pub(super) fn is_needed(sim: &Simulation, store: u64) -> bool {
-    let needs_it = |region: &Region| {
-        let (own, state) = (peer_on_store(region, store), conf_state(region));
-        let halves = [state.voters, state.voters_outgoing];
-        own.is_some_and(|own| halves.iter().any(|voters| voters.len() <= 2 && voters.contains(&own.id)))
-    };
     // With fewer than three replicas, a restarted scheduler allocates no ids until every store has reported.
     let blocks_ids = sim.scheduler.wanted_replicas() < 3
         && matches!(
             sim.scheduler.call(|cluster| cluster.check_stores_reported()),
             Some(Err(Error::StoresNotHeard { stores })) if stores == [store]
         );
-    blocks_ids || !is_dispensable(sim, store) || sim.newest_regions().iter().any(needs_it)
+    blocks_ids || !is_dispensable(sim, store)
 }
 
 impl Workload for Outage {
