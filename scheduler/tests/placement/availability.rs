@@ -66,6 +66,20 @@ fn the_loss_of_most_or_all_stores_is_critical() {
 }
 
 #[test]
+fn a_lost_quorum_stays_critical_until_the_region_serves() {
+    let mut park = cluster();
+    let all = park.alive.clone();
+    park.alive.retain(|id| *id == 1);
+    // With slow disks, the leader takes this long to step down.
+    run(&mut park, 20, &serving(&[1, 2, 3]));
+    run(&mut park, 2, &serving(&[]));
+    assert_eq!(named_regions(&park), [(Kind::RegionNoQuorum, vec![1, 2, 3])]);
+    park.alive = all;
+    run(&mut park, 1, &serving(&[1]));
+    assert_eq!(named_regions(&park), [(Kind::RegionNoLeader, vec![2, 3])]);
+}
+
+#[test]
 fn followers_that_only_miss_the_scheduler_cost_no_quorum() {
     let mut park = cluster();
     park.alive.retain(|id| *id == 1);

@@ -134,7 +134,11 @@ impl<E: Engine> Cluster<E> {
         let mut regions = self.regions.from_id(self.ext.monitor.next_region);
         for region in regions.by_ref().take(REGIONS_PER_TICK) {
             if self.symptom(region).is_some() {
-                self.ext.monitor.suspects.entry(region.id()).or_insert(self.ext.monitor.now_ms);
+                // A lost quorum is reported at once. Its stores' return must not start a grace period before it serves.
+                let backdated_ms = if self.has_lost_quorum(region) { GRACE_MS } else { 0 };
+                let latest_ms = self.ext.monitor.now_ms.saturating_sub(backdated_ms);
+                let since_ms = self.ext.monitor.suspects.entry(region.id()).or_insert(latest_ms);
+                *since_ms = latest_ms.min(*since_ms);
             } else {
                 self.ext.monitor.suspects.remove(&region.id());
             }
