@@ -123,8 +123,7 @@ pub(super) fn small_entry_quota(sim: &Simulation, store: u64) -> Option<u64> {
     (paced_store(sim, store).is_some() && sim.seed % 5 == 4).then(|| 1024 << (sim.seed % 3))
 }
 
-/// Whether a store is right to reject writes: behind a stalled log, one entry can exhaust a reduced quota. L-DISK limits
-/// that time.
+/// Whether a store is right to reject writes: behind a stalled log, one entry can exhaust a reduced quota.
 pub(crate) fn may_be_busy(sim: &Simulation, store: u64) -> bool {
     small_entry_quota(sim, store).is_some() && sim.stores[&store].running.iter().any(|it| it.threads.stalled[0])
 }

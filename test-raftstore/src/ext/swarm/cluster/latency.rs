@@ -258,10 +258,13 @@ impl Latency {
     }
 
     /// The time between a region's writes at which they fill the largest catch-up window, half of `max_inflight_bytes`,
-    /// in one round trip. All regions share that window, so no store could catch up with faster writes.
+    /// in one round trip. The regions that one store leads share that window, so it cannot carry faster writes.
     fn fastest_write_interval_ms(&self, sim: &Simulation, store: u64) -> u64 {
         let round_trip_ms = 2 * (self.slowness.syncs.length_ms(store) + self.slowness.links.longest_ms());
-        sim.newest_regions().len() as u64 * WRITE_BYTES * round_trip_ms / (sim.config.max_inflight_bytes / 2)
+        let regions = sim.newest_regions().into_iter().filter(|region| peer_on_store(region, store).is_some());
+        let senders = Vec::from_iter(regions.filter_map(|region| leader_of(sim, &region)));
+        let most_regions = senders.iter().map(|sender| senders.iter().filter(|it| *it == sender).count()).max();
+        most_regions.unwrap_or(0) as u64 * WRITE_BYTES * round_trip_ms / (sim.config.max_inflight_bytes / 2)
     }
 
     fn catch_up_bound_ms(&self) -> u64 {
