@@ -187,8 +187,8 @@ impl Tracker {
         self.agreed(|id| self.votes.get(&id).copied())
     }
 
-    /// Whether a quorum agrees.
-    pub(crate) fn agreed(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
+    /// Whether a quorum agrees. After a majority loss, that takes all survivors.
+    pub fn agreed(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
         match self.needs_all {
             false => self.voters.vote_result(vote),
             true => self.voters.unanimous_result(vote),

@@ -68,8 +68,9 @@ impl<E: Engine> Peer<E> {
             return self.withdraw_current_voters();
         }
         if self.ext.current_voters.committed.is_none() {
-            // After an election or hibernation, the members have had no time to respond.
-            self.ext.current_voters.responders = self.region.peers.iter().map(|it| (it.id, self.patience())).collect();
+            // After an election or hibernation, the members have had no time to respond. Their stores stand in.
+            let living = self.region.peers.iter().filter(|it| self.context.living.contains(it.store_id));
+            self.ext.current_voters.responders = living.map(|it| (it.id, self.patience())).collect();
         }
         let index = self.node.raft.committed();
         let committed = self.ext.current_voters.committed.get_or_insert([index; 2]);
@@ -98,10 +99,9 @@ impl<E: Engine> Peer<E> {
         2 * self.context.config.election_ticks
     }
 
-    /// Asks Raft for the voters, because after a majority loss it no longer counts the lost ones.
     fn is_quorum_silent(&self) -> bool {
         let has_responded = |id| id == self.peer.id || self.ext.current_voters.responders.iter().any(|it| it.0 == id);
-        self.node.raft.tracker().voters().vote_result(|id| Some(has_responded(id))) != VoteResult::Won
+        self.node.raft.tracker().agreed(|id| Some(has_responded(id))) != VoteResult::Won
     }
 
     /// The ticks end with hibernation, so from then on a voter needs the whole log.

@@ -1,6 +1,7 @@
 //! A store's health report confirms only the regions that serve, and only the voters that keep up.
 
 use proto::eraftpb::MessageType;
+use raft_core::Role;
 use raftstore::{Config, Router, ext::health::HealthReporter, store::Layout};
 use storage::MemEngine;
 
@@ -26,6 +27,10 @@ fn a_hibernating_leader_is_confirmed_only_while_it_has_a_quorum() {
         assert!(router.statuses().iter().any(|status| status.region.id == id && status.asleep));
         assert_eq!(reporter.report(&router).serving_regions.contains(&id), has_quorum);
     }
+    let _wakes_it = cluster.read(cluster.header(leader));
+    cluster.tick(2);
+    assert!(router.statuses().iter().any(|status| status.role == Role::Leader && !status.asleep));
+    assert!(!reporter.report(&router).serving_regions.contains(&id));
 }
 
 #[test]
