@@ -4,8 +4,8 @@
 //! region commits thousands in a round trip, and a hundred large ones can take a minute. Learners are included, because
 //! they may be about to vote.
 //!
-//! The leader also tracks whether a quorum responds. Its role does not show that in time: after slow syncs, check-quorum
-//! waits for tens of seconds.
+//! The leader also tracks whether a quorum responds. Its role does not show that in time: after slow syncs,
+//! check-quorum waits for tens of seconds.
 //!
 //! Owner: the peer, which publishes the result for the health report. Invariant: a voter is listed only after it has
 //! acknowledged those entries to this leader.
