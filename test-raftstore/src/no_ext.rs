@@ -51,10 +51,6 @@ pub(crate) fn interrupt_start(sim: &mut Simulation, store: u64) -> bool {
 
 pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {}
 
-pub(crate) fn may_be_busy(sim: &Simulation, store: u64) -> bool {
-    false
-}
-
 pub(crate) fn data_of(store: &SimStore) -> SimDisk {
     store.engines.kv.clone()
 }

@@ -123,11 +123,6 @@ pub(super) fn small_entry_quota(sim: &Simulation, store: u64) -> Option<u64> {
     (paced_store(sim, store).is_some() && sim.seed % 5 == 4).then(|| 1024 << (sim.seed % 3))
 }
 
-/// Whether a store is right to reject writes: behind a stalled log, one entry can exhaust a reduced quota.
-pub(crate) fn may_be_busy(sim: &Simulation, store: u64) -> bool {
-    small_entry_quota(sim, store).is_some() && sim.stores[&store].running.iter().any(|it| it.threads.stalled[0])
-}
-
 /// The store, if it is paced in a combined run: only those get reduced quotas and thresholds.
 fn paced_store(sim: &Simulation, store: u64) -> Option<&SimStore> {
     sim.stores.get(&store).filter(|store| sim.settings.ext.combined && store.ext.is_paced)

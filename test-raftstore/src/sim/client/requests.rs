@@ -192,8 +192,6 @@ impl Simulation {
 
     /// A reply reaches its client.
     pub(crate) fn on_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
-        let is_backpressure =
-            matches!(reply, Reply::Retry { cause: "server is busy", .. }) && hooks::may_be_busy(self, store);
         let Some(client) = self.clients.get_mut(&call.client) else { return Ok(()) };
         let Some(current) = client.current.as_mut().filter(|current| current.call == call.call) else { return Ok(()) };
         let operation = current.id;
@@ -207,7 +205,7 @@ impl Simulation {
         match reply {
             Reply::Done(answer) => self.complete(call.client, operation, Outcome::Ok(answer)),
             Reply::Retry { cause, leader, regions } => {
-                let counts = is_led && !means_no_leader(cause, leader, &regions) && !is_backpressure;
+                let counts = is_led && !means_no_leader(cause, leader, &regions);
                 if let Some(current) = &mut client.current {
                     current.in_doubt = false;
                     current.refusals += u32::from(counts);

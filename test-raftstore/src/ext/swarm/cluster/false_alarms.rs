@@ -9,10 +9,8 @@ use super::log_repair::may_lose_log;
 use super::outage::is_needed;
 use crate::ext::workload::Workload;
 use crate::faults::FaultMix;
-use crate::history::Operation;
 use crate::rng::SeededRng;
 use crate::sim::admin::ADMIN;
-use crate::sim::client::{Current, Reply};
 use crate::sim::finish::RunPhase;
 use crate::sim::world::CallId;
 use crate::sim::{Settings, Simulation};
@@ -101,21 +99,5 @@ fn a_slow_link_gets_a_window_that_can_carry_the_writes() {
         (sim.config.max_message_bytes, sim.config.max_inflight_messages) = (message_bytes, 1);
         Latency::new(&mut sim, pace());
         assert_eq!(sim.config.max_inflight_messages, messages);
-    }
-}
-
-#[test]
-fn only_a_store_with_a_stalled_log_and_a_reduced_quota_may_keep_rejecting_a_write() {
-    for (seed, is_stalled, counted) in [(4, true, 0), (4, false, 1), (0, true, 1)] {
-        let mut sim = settled(3, 3);
-        // The seed decides on the quota.
-        (sim.seed, sim.settings.ext.combined) = (seed, true);
-        sim.stores.get_mut(&1).unwrap().running.as_mut().unwrap().threads.stalled[0] = is_stalled;
-        let (operation, region) = (Operation::Delete { key: "k".into() }, sim.regions()[0].id);
-        let current = Current { id: 0, operation, call: 1, region, refusals: 0, in_doubt: false };
-        sim.clients.get_mut(&0).unwrap().current = Some(current);
-        let busy = Reply::Retry { cause: "server is busy", leader: None, regions: Vec::new() };
-        sim.on_reply(CallId { client: 0, call: 1 }, 1, busy).unwrap();
-        assert_eq!(sim.clients[&0].current.as_ref().unwrap().refusals, counted);
     }
 }

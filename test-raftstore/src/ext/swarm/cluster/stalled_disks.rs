@@ -17,8 +17,10 @@ use raftstore::{RequestHeader, Write, WriteCommand};
 use storage::{Cf, Modify};
 
 use super::{Pace, note, now_ms};
+use crate::ext::hooks::small_entry_quota;
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -31,6 +33,8 @@ const RECOVERY_MS: u64 = 30_000;
 /// How long after its end a stall may still be detected: recurring stalls count for six more seconds.
 const DETECTION_LAG_MS: u64 = 7_000;
 const RETRY_MS: u64 = 500;
+/// More than the clients write during one stall.
+const AMPLE_QUOTA_BYTES: u64 = 1 << 20;
 
 struct Stall {
     /// `None` for all stores.
@@ -144,6 +148,14 @@ impl StalledDisks {
     }
 }
 
+/// Behind a stalled log, one entry exhausts a reduced quota, and the store rightly rejects the clients' final writes.
+fn lift_reduced_quotas(sim: &Simulation) {
+    let reduced = sim.stores.values().filter(|store| small_entry_quota(sim, store.id).is_some());
+    for running in reduced.filter_map(|store| store.running.as_ref()).filter(|it| it.threads.stalled[0]) {
+        running.parts.router.set_entry_quotas(AMPLE_QUOTA_BYTES);
+    }
+}
+
 /// Sends the leader a write that changes no data. If it succeeds, `served` gets the region's id.
 pub(super) fn write(sim: &mut Simulation, region: &Region, served: Sender<u64>) -> Result<(), Broken> {
     let Some(&peer) = leader_of(sim, region).and_then(|store| peer_on_store(region, store)) else { return Ok(()) };
@@ -194,6 +206,7 @@ impl Workload for StalledDisks {
                 self.earlier = self.stall.take().and_then(|stall| Some((stall.victim?, until_ms)));
                 self.phase = Phase::Settling;
             }
+            Phase::Mixed { .. } if sim.phase == RunPhase::Reading => lift_reduced_quotas(sim),
             Phase::TrialDue => {
                 self.phase = if allows_trial(sim) { Phase::Trial } else { Phase::Done };
                 if self.phase == Phase::Trial {
