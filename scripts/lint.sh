@@ -34,7 +34,9 @@ for folder in lab/design/{mixed,tester} tests/raft-peer; do
   fi
 done
 say "documentation"
-RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --workspace --features xtask/upkeep --no-deps
+# In the environment that `cargo clippy` sets, the documentation reuses its metadata, and checks no crate a second time.
+RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__ \
+  RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --workspace --features xtask/upkeep --no-deps
 say "links in the documentation"
 cargo x links
 say "line and page lengths of the documentation"
