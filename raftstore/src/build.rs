@@ -12,7 +12,7 @@ use crate::{
     config::{Config, Layout},
     env::{Engines, SchedulerLink, Transport},
     error::{Error, Result},
-    ext::{hooks, lease::Leases, liveness::LivingStores},
+    ext::{self, lease::Leases, liveness::LivingStores},
     log_writer::LogWriter,
     metrics::Metrics,
     peer::PeerContext,
@@ -61,7 +61,7 @@ pub fn build<E: Engine, T: Transport>(
     let leases = Arc::new(Leases::new(engines.kv.clone(), metrics.clone()));
     let locks = InMemoryLocks::new(config.lock_memory);
     let (router, ready) = Router::new(Box::new(machine), &config, metrics.clone(), leases.clone(), locks.clone());
-    hooks::before_load(&engines.kv, &router)?;
+    ext::safe_points::load(&engines.kv, router.concurrency())?;
     let context = Arc::new(PeerContext {
         store_id: ident.store_id,
         engines: engines.clone(),

@@ -7,10 +7,14 @@
 
 mod changes;
 
+use std::ops::Deref;
+
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{
+    Extended,
     eraftpb::{ConfChangeV2, Entry, EntryType, Message},
+    extpb::{EntryWrite, EntryWrites, WriteId},
     metapb::{Region, RegionEpoch},
     raft_cmdpb::{
         AdminCmdType, AdminRequest, CmdType, CompareAndSwapRequest, DeleteRangeRequest, DeleteRequest, PutRequest,
@@ -43,17 +47,55 @@ fn header(region: &Region) -> Option<RaftRequestHeader> {
     Some(RaftRequestHeader { region_id: region.id, region_epoch: region.region_epoch, ..Default::default() })
 }
 
-/// The data of an entry that writes to a region as it is now.
-pub fn encode_write(region: &Region, write: Write) -> Bytes {
+/// The write of one entry, with the ids of the clients' writes that were batched into it.
+#[derive(Clone, Debug)]
+pub struct ProposedWrite {
+    pub(crate) write: Write,
+    pub(crate) ids: WriteIds,
+}
+
+impl From<Write> for ProposedWrite {
+    fn from(write: Write) -> Self {
+        Self { write, ids: WriteIds::default() }
+    }
+}
+
+impl Deref for ProposedWrite {
+    type Target = Write;
+
+    fn deref(&self) -> &Write {
+        &self.write
+    }
+}
+
+/// For each client's write in an entry, in order: its id, if it has one, and the number of its changes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WriteIds(EntryWrites);
+
+impl WriteIds {
+    pub(crate) fn push(&mut self, id: Option<WriteId>, changes: usize) {
+        let mut write = EntryWrite::default();
+        (write.id, write.requests) = (id, changes as u32);
+        self.0.writes.push(write);
+    }
+}
+
+/// The data of an entry that writes to a region at its current epoch.
+pub fn encode_write(region: &Region, write: impl Into<ProposedWrite>) -> Bytes {
     write_command(region, write).encode_to_vec().into()
 }
 
-pub(crate) fn write_command(region: &Region, write: Write) -> RaftCmdRequest {
+pub(crate) fn write_command(region: &Region, write: impl Into<ProposedWrite>) -> Extended<RaftCmdRequest, EntryWrites> {
+    let ProposedWrite { write, ids: WriteIds(mut ids) } = write.into();
+    // A list without any id would only take space.
+    if ids.writes.iter().all(|write| write.id.is_none()) {
+        ids.writes.clear();
+    }
     let requests = match write {
         Write::Changes(changes) => changes.into_iter().map(request_of).collect(),
         Write::CompareAndSwap(swap) => vec![request_of_swap(swap)],
     };
-    RaftCmdRequest { header: header(region), requests, ..Default::default() }
+    Extended { base: RaftCmdRequest { header: header(region), requests, ..Default::default() }, extra: ids }
 }
 
 /// An admin command for a region as it is now.
@@ -271,10 +313,10 @@ mod tests {
             Modify::Delete { cf: Cf::Lock, key: "c".into() },
             Modify::Delete { cf: Cf::Write, key: Bytes::new() },
         ]);
-        let base = write_command(&Region { id: 1, region_epoch: epoch, ..Default::default() }, changes);
-        let mut extra = proto::extpb::EntryWrites::default();
+        let base = write_command(&Region { id: 1, region_epoch: epoch, ..Default::default() }, changes).base;
+        let mut extra = EntryWrites::default();
         extra.writes.push(Default::default());
-        let data = proto::Extended { base, extra }.encode_to_vec();
+        let data = Extended { base, extra }.encode_to_vec();
 
         let is_decoded = |data: &[u8]| {
             let entry = Entry { data: Bytes::copy_from_slice(data), ..Default::default() };

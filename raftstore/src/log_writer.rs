@@ -15,8 +15,7 @@ use crate::{
     batch::Router,
     env::{Engines, Transport},
     error::Result,
-    ext::hooks,
-    keys,
+    ext, keys,
     message::PeerMessage,
     metrics::Metrics,
     records::{clear_log, clear_region},
@@ -108,7 +107,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
             }
             persisted.insert(task.region_id, task.ready);
             messages.extend(task.messages);
-            hooks::on_persist(&mut kv, task.region_id, task.raft_state);
+            ext::recovery::copy_uninitialized_vote(&mut kv, task.region_id, task.raft_state);
         }
         for (region_id, state) in raft_states {
             batch.put(Cf::Default, keys::raft_state(region_id), state.encode_to_vec());

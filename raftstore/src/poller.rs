@@ -15,7 +15,7 @@ use crate::{
     batch::{Mail, ReadyMailbox, Router, StoreHandler, Taken},
     env::{SchedulerLink, Transport},
     error::Result,
-    ext::hooks,
+    ext::{self, hooks},
     log_writer::LogWriter,
     message::{ApplyWork, PeerMessage, PersistTask, StoreMessage, Task},
     peer::{Effects, Peer, PeerContext, SplitQuestion},
@@ -168,7 +168,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
 
     fn handle_store(&mut self, taken: &mut Taken<Box<dyn StoreHandler<E>>, StoreMessage>) -> Result<()> {
         if taken.mailbox.take_tick().is_some() {
-            hooks::before_store_tick(self);
+            ext::disk::tick_monitor(self);
             let mut messages = Vec::new();
             let collect_snapshots = taken.machine.on_tick(&self.router, &mut messages);
             messages.into_iter().for_each(|message| self.transport.send(message));
@@ -181,7 +181,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             let answer = match taken.mailbox.pop_mail() {
                 Some(Mail::Message(message)) => taken.machine.on_message(message, &self.router, &self.context)?,
                 Some(Mail::Lookup(lookup)) => taken.machine.on_lookup(lookup, &self.router, &self.context)?,
-                Some(Mail::Applied(_) | Mail::ConditionalWrite(_)) => unreachable!("only peers get this mail"),
+                Some(Mail::Applied(_) | Mail::Write(_)) => unreachable!("only peers get this mail"),
                 None => break,
             };
             if let Some(answer) = answer {
@@ -200,15 +200,15 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             match taken.mailbox.pop_mail() {
                 Some(Mail::Message(message)) => taken.machine.on_message(message, &mut effects)?,
                 Some(Mail::Applied(report)) => taken.machine.on_applied(report, &mut effects)?,
-                Some(Mail::ConditionalWrite(write)) => hooks::on_write(&mut taken.machine, *write, &mut effects),
+                Some(Mail::Write(write)) => taken.machine.on_write(*write, &mut effects),
                 Some(Mail::Lookup(_)) => unreachable!("only the store gets this mail"),
                 None => break,
             }
         }
         taken.machine.finish_round(&mut effects)?;
         taken.mailbox.set_prefers_batching(taken.machine.prefers_batching());
-        hooks::before_effects(&taken.machine, &self.router, &taken.mailbox);
-        let can_apply_wait = hooks::can_apply_wait(&effects.apply);
+        self.router.set_asleep(taken.machine.region_id(), &taken.mailbox, taken.machine.is_asleep());
+        let can_apply_wait = effects.apply.iter().all(ext::lazy_apply::can_wait);
         self.dispatch(effects);
         hooks::after_effects(&mut taken.machine, &self.router, can_apply_wait);
         Ok(())

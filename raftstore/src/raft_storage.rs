@@ -1,9 +1,9 @@
 //! [`KvStorage`] over the replicated regions of this store.
 //!
-//! What a lease allows is read at once, on the calling thread. Any other command goes to its region's mailbox with a
-//! callback that completes a future; no thread waits. A command whose callback is dropped (the store stops, the region
-//! goes away) ends as [`storage::Error::Stopped`]: for a write the outcome is unknown. The watchdog (`ext/watchdog.rs`)
-//! limits every wait.
+//! A read under a leader lease takes its snapshot on the calling thread. Any other command goes to its region's mailbox,
+//! with a callback that completes a future, so no thread waits. The watchdog (`ext/watchdog.rs`) limits every wait. If
+//! the store stops, the callback is dropped and the command fails with [`storage::Error::Stopped`]; a write's result is
+//! then undetermined.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -25,7 +25,8 @@ use storage::{
 
 use crate::{
     AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand,
-    ext::{flashback, lease::View, sessions, watchdog::WaitKind, write_stages},
+    ext::{self, flashback, lease::View, watchdog::WaitKind, write_stages},
+    message::QueuedWrite,
 };
 
 /// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that
@@ -39,13 +40,14 @@ pub fn no_timestamp(cause: &str) -> Error {
     }))
 }
 
-/// Commands go through raft.
+/// A storage whose writes go through Raft, and whose reads are linearizable.
 pub struct RaftStorage<E: Engine> {
     router: Router<E>,
-    /// What its readers share, if they have come together.
+    /// The engine snapshot that the reads of one batch share.
     view: Option<Arc<View<E>>>,
-    /// The flashback that it works for, by its start timestamp; or 0.
+    /// The start timestamp of the flashback that uses this handle, or 0.
     flashback: u64,
+    /// The client's id for the one write that this handle is for.
     write_id: Option<WriteId>,
 }
 
@@ -77,6 +79,8 @@ impl<E: Engine> RaftStorage<E> {
         response.await.unwrap_or(Err(Refusal::OutcomeUnknown { region_id }))
     }
 
+    /// Sends a write to its region, and waits until it is applied or rejected.
+    ///
     /// `guard` is kept until no new snapshot can miss the write, whether or not the caller waits that long.
     async fn propose(
         &self,
@@ -84,20 +88,27 @@ impl<E: Engine> RaftStorage<E> {
         write: Write,
         guard: Option<WriteGuard>,
     ) -> Result<Option<CasOutcome>> {
-        self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
-        self.write_id.map_or(Ok(()), |id| sessions::check(self.router.features(), &id, &write))?;
+        ext::disk::check_space(&self.router, &self.header(ctx), || write.adds_data(ctx))?;
+        if let Some(id) = &self.write_id {
+            ext::sessions::check_id(self.router.features(), id, &write)?;
+        }
         let kind = WaitKind::Write { term: ctx.term };
         let (responder, response) = self.router.watch(ctx.region_id, kind, guard).map_err(from_raftstore)?;
         let sent = self.router.leases().clock_time();
         let callback = Box::new(move |result| responder.respond(Ok((result, write_stages::milestones()))));
-        self.router.write_with_id(WriteCommand { header: self.header(ctx), write, callback }, self.write_id);
+        let command = WriteCommand { header: self.header(ctx), write, callback };
+        self.router.send_write(QueuedWrite::new(command, self.write_id));
         let (result, milestones) = response.await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?;
         stages::report(&write_stages::divide(sent, milestones, self.router.leases().clock_time()));
         result.map_err(from_raftstore)
     }
+}
+
+impl<E: Engine> KvStorage for RaftStorage<E> {
+    type Reader = E::Snapshot;
 
     /// Reads under a lease, or else through the peer.
-    async fn read(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
         let header = self.header(ctx);
         let leases = self.router.leases();
         let read = match &self.view {
@@ -111,24 +122,16 @@ impl<E: Engine> RaftStorage<E> {
                     ReadFrom::Replica { ts } if ctx.replica_read => (WaitKind::ReplicaRead, ts),
                     _ => (WaitKind::LeaderRead, 0),
                 };
-                let (responder, answer) = self.router.watch(ctx.region_id, kind, None).map_err(from_raftstore)?;
+                let (responder, response) = self.router.watch(ctx.region_id, kind, None).map_err(from_raftstore)?;
                 let command = ReadCommand { header, callback: Box::new(move |result| responder.respond(result)) };
                 match kind {
                     WaitKind::ReplicaRead => self.router.read_replica(command, ts),
                     _ => self.router.read_index(command),
                 }
-                stages::during(Stage::ReadIndex, answer).await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?
+                stages::during(Stage::ReadIndex, response).await.map_err(|_| Error::Stopped)?.map_err(from_raftstore)?
             }
         };
         Ok(reader_of(read))
-    }
-}
-
-impl<E: Engine> KvStorage for RaftStorage<E> {
-    type Reader = E::Snapshot;
-
-    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
-        self.read(ctx, from).await
     }
 
     async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
@@ -169,12 +172,12 @@ impl<E: Engine> Replica<E::Snapshot> for &RaftStorage<E> {
     async fn set_flashback(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
         if flashback.is_some() {
             // A flashback that cannot write would block reads until space returns.
-            self.router.check_space(&self.header(ctx), || false)?;
+            ext::disk::check_space(&self.router, &self.header(ctx), || false)?;
         }
         self.admin(self.header(ctx), flashback::command(flashback)).await.map(drop).map_err(from_raftstore)
     }
 
-    /// Other stores have the data: the peer steps back, and the client looks for the next leader.
+    /// Other stores have the data, so the peer transfers leadership, and the client retries at the next leader.
     fn on_corruption(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
         let message = format!("{error}; region {region_id} is moving its leadership to another replica");
         self.router.damaged(region_id, peer.id, error.to_string());
@@ -201,7 +204,7 @@ fn reader_of<S>(RegionSnapshot { snapshot, region, term }: RegionSnapshot<S>) ->
     RegionReader { reader: snapshot, start_key, end_key, term }
 }
 
-/// Clients know region errors; anything else fails the call.
+/// Converts a rejection to a region error, after which a client retries, if there is one for it.
 fn from_raftstore(refusal: Refusal) -> Error {
     if let Refusal::OutcomeUnknown { region_id } = refusal {
         return Error::Undetermined { reason: format!("the leader of region {region_id} was deposed or has stalled") };

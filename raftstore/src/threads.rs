@@ -88,7 +88,7 @@ pub fn start<E: Engine, T: Transport>(
         watch.spawn(name.to_owned(), "tick", move || run_ticks(|| on_tick(&router), tick_interval, &stopped))
     };
     others.push(spawn_ticker("raft-tick", Router::tick_mailboxes)?);
-    others.push(spawn_ticker("watchdog", crate::ext::hooks::on_watchdog_tick)?);
+    others.push(spawn_ticker("watchdog", crate::ext::watchdog::expire_waits)?);
     Ok(RunningStore { router: parts.router, pollers, others, stop_ticks, fatal })
 }
 

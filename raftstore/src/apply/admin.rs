@@ -14,7 +14,14 @@ use proto::{
 use storage::Engine;
 
 use super::{ApplyRegion, ApplyWorker, execute::corrupted};
-use crate::{error::Result, event::EventKind, ext::hooks, membership::changes_of, refusal::Refusal, split::parts_of};
+use crate::{
+    error::Result,
+    event::EventKind,
+    ext::{self, hooks},
+    membership::changes_of,
+    refusal::Refusal,
+    split::parts_of,
+};
 
 impl<E: Engine> ApplyWorker<E> {
     /// Executes an admin command whose epoch was checked.
@@ -51,14 +58,17 @@ impl<E: Engine> ApplyWorker<E> {
                 response.compact_log = Some(CompactLogResponse {});
             }
             (AdminCmdType::BatchSplit, _, Some(split)) => {
-                let parts = hooks::override_split_parts(&region.region, entry.term, split)
-                    .unwrap_or_else(|| parts_of(&region.region, split));
+                let parent = ext::recovery::with_unseen_version(&region.region, entry.term);
+                let parts = match ext::exact_split::is_exact(split) {
+                    true => ext::exact_split::parts_of(&parent, split),
+                    false => parts_of(&parent, split),
+                };
                 let regions = match parts {
                     Ok(parts) => parts,
                     Err(refused) => return Ok(Err(refused)),
                 };
                 self.split(region, entry, regions.iter().cloned().map(Arc::new).collect())?;
-                hooks::after_apply_split(self, region)?;
+                ext::sessions::copy_to_new_regions(self, region)?;
                 response.splits = Some(BatchSplitResponse { regions });
             }
             (cmd_type, _, _) => {

@@ -2,14 +2,14 @@
 //! every replica (R-APPLY-SAME).
 
 use proto::eraftpb::Entry;
-use storage::{CasOutcome, CompareAndSwap, Engine};
+use storage::{CasOutcome, CompareAndSwap, Engine, Modify};
 
 use super::{ApplyRegion, ApplyWorker, Outcome};
 use crate::{
     command::Write,
     entry::{self, Body, Command},
     error::{Error, Result},
-    ext::hooks,
+    ext,
     records::put_apply_state,
     refusal::Refusal,
 };
@@ -47,17 +47,30 @@ impl<E: Engine> ApplyWorker<E> {
                 command.rule.assert_moved(&before, &after, region.region.id);
                 Ok(Ok(Outcome::Changed(Box::new(response))))
             }
-            Body::Write(write) => {
-                let batch_start = hooks::before_apply_write(self, region, &write)?;
-                // For a write without an id, the hook only calls `execute_write`.
-                let outcome = hooks::around_apply_write(self, region, entry, write)?;
-                hooks::after_apply_write(self, region, entry, batch_start)?;
-                Ok(Ok(outcome))
-            }
+            Body::Write(write) => self.apply_write(region, entry, write).map(Ok),
         }
     }
 
-    pub(crate) fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
+    /// Applies a write that has passed its checks. Every write is applied here.
+    fn apply_write(&mut self, region: &mut ApplyRegion, entry: &Entry, write: Write) -> Result<Outcome> {
+        let first_change = ext::data_events::begin_write(self, region, &write)?;
+        if let Write::Changes(changes) = &write {
+            ext::safe_points::put_swept(&mut self.batch, self.router.concurrency(), &region.region, changes);
+        }
+        // A client that gets no response sends its write again, with the same id.
+        let (write, admitted) = ext::sessions::skip_applied(self, region, entry, write)?;
+        let swapped = self.execute_write(region, write)?;
+        let outcome = match admitted {
+            Some(admitted) => Outcome::Each(ext::sessions::record_applied(self, region, admitted, swapped)?),
+            None => Outcome::Written(swapped),
+        };
+        if let Some(first_change) = first_change {
+            ext::data_events::emit_writes(self, region, entry, first_change)?;
+        }
+        Ok(outcome)
+    }
+
+    fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
         if let Write::Changes(changes) = &write {
             changes.iter().for_each(|change| region.growth.change(change));
         }
@@ -72,16 +85,24 @@ impl<E: Engine> ApplyWorker<E> {
         // lab:end
     }
 
-    /// Executes a compare-and-swap, which always has an entry of its own. It reads the engine, so it first flushes all
-    /// earlier entries together with their apply state.
+    /// Executes a compare-and-swap, which always has an entry of its own.
     fn compare_and_swap(&mut self, region: &mut ApplyRegion, swap: CompareAndSwap) -> Result<CasOutcome> {
-        put_apply_state(&mut self.batch, region.region.id, &region.state);
-        self.flush()?;
-        let decided = storage::raw::compare_and_swap(&self.kv, swap);
-        let (outcome, change) = decided.map_err(|error| Error::from_data_of(region.region.id, error))?;
+        let (outcome, change) = self.compare(region, swap)?;
         change.iter().for_each(|change| region.growth.change(change));
         self.batch.extend(change);
         Ok(outcome)
+    }
+
+    /// The outcome of a compare-and-swap, and its change if it succeeds. It reads the engine, so it first flushes all
+    /// earlier entries together with their apply state.
+    pub(crate) fn compare(
+        &mut self,
+        region: &ApplyRegion,
+        swap: CompareAndSwap,
+    ) -> Result<(CasOutcome, Option<Modify>)> {
+        put_apply_state(&mut self.batch, region.region.id, &region.state);
+        self.flush()?;
+        storage::raw::compare_and_swap(&self.kv, swap).map_err(|error| Error::from_data_of(region.region.id, error))
     }
 }
 

@@ -35,8 +35,10 @@ use crate::{
     error::{Error, Result},
     event::{EventKind, RegionEvent},
     ext::{
+        self,
         disk::{Gauge, Probe},
         hooks,
+        memory::Payload,
         state::{ApplyExtensions, WorkerExtensions},
     },
     keys,
@@ -88,7 +90,7 @@ pub(crate) type WriteResult = Result<Option<CasOutcome>, Refusal>;
 pub(crate) enum Outcome {
     /// A write or a no-op, with the outcome if it was a compare-and-swap.
     Written(Option<CasOutcome>),
-    /// An extension has decided each write of the entry separately.
+    /// Writes with ids, each of which has a result of its own.
     Each(Vec<WriteResult>),
     /// An admin command was executed.
     Changed(Box<AdminResponse>),
@@ -194,25 +196,24 @@ impl<E: Engine> ApplyWorker<E> {
 
     fn apply_waiting(&mut self, mut first: Option<ApplyWork>) -> Result<usize> {
         let mut bytes = 0;
-        let mut count = hooks::before_apply_round(self);
+        let mut count = usize::from(ext::disk::take_probe(self));
         while count < TASKS_PER_ROUND {
             let Some(task) = first.take().or_else(|| self.tasks.try_recv().ok()) else { break };
             if count > 0 {
                 self.gauge.advance();
             }
-            bytes += hooks::task_bytes(&task);
+            bytes += task.payload_bytes();
             self.work(task)?;
             count += 1;
         }
         self.flush()?;
-        hooks::after_apply_round(self, bytes);
-        hooks::before_report(self)?;
+        ext::memory::release_applied(&self.router, bytes);
+        ext::sessions::trim(self)?;
         self.report();
         Ok(count)
     }
 
     fn work(&mut self, work: ApplyWork) -> Result<()> {
-        let Some(work) = hooks::on_apply_work(self, work)? else { return Ok(()) };
         match work {
             ApplyWork::Entries(task) => self.apply(task),
             ApplyWork::Snapshot(request) => self.start_snapshot(request),
@@ -223,10 +224,11 @@ impl<E: Engine> ApplyWorker<E> {
             ApplyWork::Destroy(task) => {
                 // The batch may hold a split that has just given this peer its range and data.
                 self.flush()?;
-                if hooks::intercept_destroy(self, task.region.id)? { Ok(()) } else { self.destroy(task) }
+                if ext::merge::destroy_source(self, task.region.id)? { Ok(()) } else { self.destroy(task) }
             }
-            ApplyWork::Follow { .. } | ApplyWork::SetAside { .. } => {
-                unreachable!("the extensions take their own tasks")
+            ApplyWork::Follow { region_id, interest } => ext::data_events::set_interest(self, region_id, interest),
+            ApplyWork::SetAside { region_id, ranges } => {
+                ext::recovery::quarantine_last_copies(self, region_id, &ranges)
             }
         }
     }

@@ -7,7 +7,7 @@ use storage::Engine;
 use super::ApplyWorker;
 use crate::{
     error::Result,
-    ext::hooks,
+    ext,
     message::{GenerateTask, PeerMessage, SnapshotRequest, Task},
 };
 
@@ -18,7 +18,7 @@ impl<E: Engine> ApplyWorker<E> {
             self.metrics.snapshots_cancelled.inc();
             return Ok(());
         }
-        if !hooks::may_generate_snapshot(self, region_id)? {
+        if ext::merge::is_frozen(self, region_id)? {
             let _ = self.router.deliver(region_id, PeerMessage::SnapshotGenerated { ticket, snapshot: None });
             return Ok(());
         }

@@ -18,8 +18,10 @@ use std::{
     },
 };
 
-use crate::ext::memory::Charge;
-use crate::message::{ApplyReport, Lookup, QueuedWrite};
+use crate::{
+    ext::memory::Charge,
+    message::{ApplyReport, Lookup, QueuedWrite},
+};
 
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);
@@ -30,8 +32,8 @@ pub(crate) enum Mail<M> {
     Message(M),
     /// A report of the apply worker to a peer.
     Applied(ApplyReport),
-    /// A write with a condition or an id, for a peer.
-    ConditionalWrite(Box<QueuedWrite>),
+    /// A write, for a peer.
+    Write(Box<QueuedWrite>),
     /// The scheduler's response to the store.
     Lookup(Lookup),
 }

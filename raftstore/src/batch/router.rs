@@ -9,7 +9,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use proto::raft_serverpb::RaftMessage;
-use storage::{Engine, Features, ext::in_memory_locks::InMemoryLocks};
+use storage::{Engine, Features, ext::in_memory_locks::InMemoryLocks, space};
 
 use super::{Full, Mail, Mailbox};
 use crate::{
@@ -18,8 +18,8 @@ use crate::{
     env::KnownRegion,
     error::Result,
     event::Subscribers,
-    ext::{hooks, lease::Leases, state::RouterExtensions},
-    message::{Lookup, PeerMessage, StoreMessage},
+    ext::{self, lease::Leases, state::RouterExtensions},
+    message::{Lookup, PeerMessage, QueuedWrite, StoreMessage},
     meta::SharedMeta,
     metrics::Metrics,
     peer::{Peer, PeerContext, PeerStatus},
@@ -297,15 +297,17 @@ impl<E: Engine> Router<E> {
     /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
     /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
     pub fn write(&self, command: WriteCommand) {
-        self.write_with_id(command, None);
+        let adds_data = || command.write.adds_data(&space::classified(&Default::default(), false));
+        if let Err(error) = ext::disk::check_space(self, &command.header, adds_data) {
+            self.shared.metrics.commands_refused.inc();
+            return (command.callback)(Err(Refusal::ServerIsBusy { reason: error.to_string() }));
+        }
+        self.send_write(QueuedWrite::new(command, None));
     }
 
-    pub(crate) fn write_with_id(&self, command: WriteCommand, id: Option<proto::extpb::WriteId>) {
-        if let Err(refusal) = hooks::check_write(self, &command) {
-            self.shared.metrics.commands_refused.inc();
-            return (command.callback)(Err(refusal));
-        }
-        self.send_mail(command.header.region_id, hooks::mail_of(command, id));
+    /// Puts a write into its region's mailbox. The caller has checked the disk space.
+    pub(crate) fn send_write(&self, write: QueuedWrite) {
+        self.send_mail(write.command.header.region_id, Mail::Write(Box::new(write)));
     }
 
     /// Reads from a region. Its callback gets the result or the error, possibly at once and on the calling thread.
@@ -459,7 +461,7 @@ impl<E: Engine> Router<E> {
 
     /// One tick of the clock for the store and its peers.
     pub fn tick(&self) {
-        hooks::on_watchdog_tick(self);
+        ext::watchdog::expire_waits(self);
         self.tick_mailboxes();
     }
 
@@ -468,7 +470,7 @@ impl<E: Engine> Router<E> {
         self.shared.store.set_tick_due();
         self.notify_store();
         let mut due: Vec<_> = self.awake().values().cloned().collect();
-        hooks::on_router_tick(self, &mut due);
+        ext::hibernate::add_turns(self, &mut due);
         due.iter().for_each(|mailbox| mailbox.set_tick_due());
         self.notify_together(due);
     }

@@ -25,9 +25,9 @@ impl<E: Engine> PeerMailbox<E> {
             Mail::Applied(ApplyReport { index, events, growth }) => {
                 PeerMessage::Applied(Applied { index, events: events.into_iter().map(Into::into).collect(), growth })
             }
-            Mail::ConditionalWrite(write) => {
-                let QueuedWrite { mut command, condition, .. } = *write;
-                if let (Write::Changes(changes), Some(condition)) = (&mut command.write, condition) {
+            Mail::Write(write) => {
+                let QueuedWrite { mut command, expiry, .. } = *write;
+                if let (Write::Changes(changes), Some(condition)) = (&mut command.write, expiry) {
                     *changes = deletion(condition.snapshot_index, changes.iter().map(|it| it.key().clone()).collect());
                 }
                 PeerMessage::Write(command)
@@ -104,9 +104,9 @@ mod tests {
             store.router.write(WriteCommand { header, write: sent.clone(), callback: Box::new(drop) });
         }
         let mailbox = store.router.peers()[&REGION].clone();
-        let Some(Mail::ConditionalWrite(queued)) = mailbox.pop_mail() else { panic!("no conditional write") };
+        let Some(Mail::Write(queued)) = mailbox.pop_mail() else { panic!("no write") };
         assert_eq!(queued.command.write, Write::Changes(vec![Modify::Delete { cf: Cf::Raw, key: "k".into() }]));
-        assert_eq!((queued.condition.unwrap().snapshot_index, queued.bytes), (7, sent.size_bytes()));
+        assert_eq!((queued.expiry.unwrap().snapshot_index, queued.bytes), (7, sent.size_bytes()));
         assert!(matches!(mailbox.pop(), Some(PeerMessage::Write(command)) if command.write == sent));
     }
 

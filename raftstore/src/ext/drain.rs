@@ -28,12 +28,6 @@ impl Drain {
 }
 
 impl<E: Engine> Peer<E> {
-    /// The store is about to stop.
-    pub(in crate::ext) fn on_drain(&mut self, done: HandedOver) {
-        self.ext.drain.waiting.push(done);
-        self.continue_drain();
-    }
-
     /// Starts a transfer if one is needed and none is running. Called at every tick.
     pub(in crate::ext) fn continue_drain(&mut self) {
         if !self.must_drain() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
@@ -68,4 +62,10 @@ impl<E: Engine> Router<E> {
     pub fn hand_over(&self, region_id: u64, done: HandedOver) {
         let _ = self.deliver(region_id, PeerMessage::HandOver(done));
     }
+}
+
+/// Transfers leadership because the store is about to stop, and then calls `done`.
+pub(crate) fn start<E: Engine>(peer: &mut Peer<E>, done: HandedOver) {
+    peer.ext.drain.waiting.push(done);
+    peer.continue_drain();
 }

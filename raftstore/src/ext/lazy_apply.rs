@@ -57,7 +57,7 @@ impl Lingering {
 
 /// Whether a task has only a few writes, without clients. An admin command cannot wait: a peer does not campaign before
 /// it has applied a conf change, and a new region has no voters before its split is applied.
-pub(super) fn can_wait(work: &ApplyWork) -> bool {
+pub(crate) fn can_wait(work: &ApplyWork) -> bool {
     let ApplyWork::Entries(task) = work else { return false };
     task.proposals.is_empty() && work.payload_bytes() < LARGE_BYTES && task.entries.iter().all(entry::is_write)
 }

@@ -159,24 +159,29 @@ impl<E: Engine> Peer<E> {
         self.ext.transfers.next_escape = self.ticks.now() + RETRY_TIMEOUTS * self.context.config.election_ticks as u64;
         Some(to)
     }
+}
 
-    /// Rejects a requested transfer to a voter that would serve less than this one. The scheduler learns of faults
-    /// later than the stores do.
-    pub(in crate::ext) fn check_requested_successor(&self, target: u64) -> Result<(), Refusal> {
-        // The core handles all other targets.
-        let is_other_voter = target != self.peer.id && self.node.raft.tracker().voters().contains(target);
-        let reason = Reason::Requested(target);
-        let is_rejected = is_other_voter && self.choose_successor_for(reason).is_none();
-        let Some(peer) = self.region.peers.iter().find(|peer| peer.id == target && is_rejected) else { return Ok(()) };
-        let problem = match self.compare_leader_faults(peer, reason) {
-            (_, other) if other.is_unreachable => "clients recently could not reach it; check its network",
-            (own, other) if other.is_cut_off && !own.is_cut_off => {
-                "its store cannot reach the scheduler; check its network"
-            }
-            (own, other) if other.space > own.space => "its disk is short of space; free some",
-            _ => "its disk is slow or hung",
-        };
-        let reason = format!("region {}: peer {target} cannot lead yet: {problem}", self.region.id);
-        Err(Refusal::ServerIsBusy { reason })
-    }
+/// Rejects a requested transfer to a voter that would serve less than this one. The scheduler learns of faults
+/// later than the stores do.
+pub(crate) fn check_requested_successor<E: Engine>(leader: &Peer<E>, target: u64) -> Result<(), Refusal> {
+    // The core handles all other targets.
+    let is_other_voter = target != leader.peer.id && leader.node.raft.tracker().voters().contains(target);
+    let reason = Reason::Requested(target);
+    let is_rejected = is_other_voter && leader.choose_successor_for(reason).is_none();
+    let Some(peer) = leader.region.peers.iter().find(|peer| peer.id == target && is_rejected) else { return Ok(()) };
+    let problem = match leader.compare_leader_faults(peer, reason) {
+        (_, other) if other.is_unreachable => "clients recently could not reach it; check its network",
+        (own, other) if other.is_cut_off && !own.is_cut_off => {
+            "its store cannot reach the scheduler; check its network"
+        }
+        (own, other) if other.space > own.space => "its disk is short of space; free some",
+        _ => "its disk is slow or hung",
+    };
+    let reason = format!("region {}: peer {target} cannot lead yet: {problem}", leader.region.id);
+    Err(Refusal::ServerIsBusy { reason })
+}
+
+/// The voter that should take over from a leader that has no vote in `next`.
+pub(crate) fn successor_in<E: Engine>(peer: &Peer<E>, next: &Region) -> Option<u64> {
+    peer.choose_successor_for(Reason::ConfChange(next))
 }

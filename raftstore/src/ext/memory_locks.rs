@@ -3,7 +3,8 @@
 //! Before a transfer or a version change can give their keys another leader, the locks are proposed, and new ones go to
 //! the log until that is over. A concurrent write to a lock follows them in the log, or is rejected.
 
-use storage::{Engine, ext::in_memory_locks::InMemoryLocks};
+use bytes::Bytes;
+use storage::{Engine, Modify, ext::in_memory_locks::InMemoryLocks};
 
 use crate::{
     batch::Router,
@@ -29,16 +30,6 @@ impl<E: Engine> Peer<E> {
         self.ext.are_locks_logged = false;
     }
 
-    /// Puts the locks into the log. From now on that is where they belong.
-    pub(in crate::ext) fn log_locks(&mut self) {
-        self.ext.are_locks_logged = true;
-        let locks = self.context.locks.close(self.region.id, self.leadership.term);
-        if !locks.is_empty() {
-            self.context.metrics.locks_handed_over.add(locks.len() as u64);
-            self.propose(Write::Changes(locks), Vec::new());
-        }
-    }
-
     /// Keeps locks in memory again if the transfer or version change has failed. Called at every tick.
     pub(in crate::ext) fn resume_memory_locks(&mut self) {
         let is_moving = self.node.raft.transfer_target().is_some()
@@ -56,4 +47,24 @@ impl<E: Engine> Router<E> {
     pub fn locks(&self) -> &InMemoryLocks {
         &self.ext().locks
     }
+}
+
+/// Proposes the region's in-memory locks. New ones go to the log from now on.
+pub(crate) fn propose_all<E: Engine>(peer: &mut Peer<E>) {
+    peer.ext.are_locks_logged = true;
+    let locks = peer.context.locks.close(peer.region.id, peer.leadership.term);
+    if !locks.is_empty() {
+        peer.context.metrics.locks_handed_over.add(locks.len() as u64);
+        peer.propose(Write::Changes(locks).into(), Vec::new());
+    }
+}
+
+/// The keys whose in-memory locks these changes replace.
+pub(crate) fn replaced_by<E: Engine>(peer: &Peer<E>, changes: &[Modify]) -> Vec<Bytes> {
+    peer.context.locks.replaced_by(peer.region.id, changes)
+}
+
+/// Drops the in-memory locks of these keys, after Raft has accepted their replacements.
+pub(crate) fn forget<E: Engine>(peer: &Peer<E>, replaced: &[Bytes]) {
+    peer.context.locks.forget(peer.region.id, replaced);
 }

@@ -1,7 +1,8 @@
 //! The extensions: the features of a store that the course does not teach. Students can skip this directory.
 //!
-//! An extension may use all of the core, and adds its methods to the core's types from its own files. The core enters
-//! the extensions through the plain functions in `hooks/`, and holds their state in fields named `ext` (`state.rs`).
+//! An extension may use all of the core, and adds its methods to the core's types from its own files. The core calls an
+//! extension by name, or several through a function in `hooks/`, and holds their state in fields named `ext`
+//! (`state.rs`). No extension wraps or copies a step of the core.
 //!
 //! | Extension | Purpose |
 //! |---|---|
@@ -37,30 +38,30 @@
 pub mod catch_up;
 pub mod consistency;
 mod current_voters;
-mod data_events;
+pub(crate) mod data_events;
 pub mod disk;
-mod drain;
+pub(crate) mod drain;
 mod early_compaction;
 pub mod exact_split;
 pub mod expiry;
 pub mod flashback;
 #[cfg(not(core_only))]
 pub mod health;
-mod hibernate;
+pub(crate) mod hibernate;
 pub(crate) mod hooks;
 pub mod keyspace;
 pub(crate) mod lazy_apply;
-mod leadership;
+pub(crate) mod leadership;
 pub mod lease;
 pub mod liveness;
 pub(crate) mod memory;
-mod memory_locks;
+pub(crate) mod memory_locks;
 pub mod merge;
 mod partition;
 mod read_load;
 pub mod recovery;
-mod replica_read;
-mod safe_points;
+pub(crate) mod replica_read;
+pub(crate) mod safe_points;
 pub(crate) mod sessions;
 pub(crate) mod state;
 pub(crate) mod watchdog;

@@ -30,14 +30,6 @@ use crate::{
 const MAX_DEFERRED: usize = 64;
 
 impl<E: Engine> Peer<E> {
-    /// Handles a read that any replica may serve.
-    pub(in crate::ext) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
-        match self.is_leader() {
-            true => self.on_read(command),
-            false => self.admit_read(self.check_replica(&command.header, ts), command, ts),
-        }
-    }
-
     fn check_replica(&self, header: &RequestHeader, ts: u64) -> Result<(), Refusal> {
         self.check_address(header)?;
         // The timestamp would raise the `max_ts` of the region's keyspace before the epoch is checked.
@@ -97,5 +89,13 @@ impl<E: Engine> Router<E> {
     /// Reads from this store's replica, whether or not it leads. `ts` is a transaction's read timestamp, or 0.
     pub fn read_replica(&self, command: ReadCommand<E::Snapshot>, ts: u64) {
         self.send_command(command.header.region_id, PeerMessage::ReplicaRead { command, ts });
+    }
+}
+
+/// Handles a read that any replica may serve.
+pub(crate) fn on_read<E: Engine>(peer: &mut Peer<E>, command: ReadCommand<E::Snapshot>, ts: u64) {
+    match peer.is_leader() {
+        true => peer.on_read(command),
+        false => peer.admit_read(peer.check_replica(&command.header, ts), command, ts),
     }
 }

@@ -321,36 +321,37 @@ impl<E: Engine> Router<E> {
         let Watchdog { limits, state } = &self.ext().watchdog;
         lock(state).unhandled_ticks >= limits.without_progress
     }
+}
 
-    /// Ends the waits that have reached a limit. Called at every tick.
-    pub(in crate::ext) fn expire_waits(&self) {
-        let Watchdog { limits, state } = &self.ext().watchdog;
-        let (mut waits, were_stalled) = {
-            let mut state = lock(state);
-            state.unhandled_ticks += 1;
-            (std::mem::take(&mut state.waits), state.stalled.clone())
-        };
-        let (mut statuses, mut stalled, mut slow) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        waits.retain_mut(|wait| {
-            if wait.responder.strong_count() == 0 {
-                return false;
-            }
-            let id = wait.region_id;
-            let status = statuses.entry(id).or_insert_with(|| self.statuses_mut().get(&id).cloned()).as_ref();
-            let must_end = wait.tick(status, were_stalled.contains(&id), limits);
-            if leads(status) && wait.is_held_for(limits.without_progress) {
-                slow.insert(id, limits.total);
-                stalled.extend(wait.is_held_for(wait.stall_limit).then_some(id));
-            }
-            !(must_end && wait.end(status))
-        });
+/// Ends the waits that have reached a limit. Called at every tick, even while the disk hangs, so it must not use an
+/// engine, the region map or a mailbox.
+pub(crate) fn expire_waits<E: Engine>(router: &Router<E>) {
+    let Watchdog { limits, state } = &router.ext().watchdog;
+    let (mut waits, were_stalled) = {
         let mut state = lock(state);
-        waits.append(&mut state.waits);
-        (state.waits, state.stalled) = (waits, stalled);
-        state.slow.append(&mut slow);
-        state.slow.retain(|_, ticks| {
-            *ticks -= 1;
-            *ticks > 0
-        });
-    }
+        state.unhandled_ticks += 1;
+        (std::mem::take(&mut state.waits), state.stalled.clone())
+    };
+    let (mut statuses, mut stalled, mut slow) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+    waits.retain_mut(|wait| {
+        if wait.responder.strong_count() == 0 {
+            return false;
+        }
+        let id = wait.region_id;
+        let status = statuses.entry(id).or_insert_with(|| router.statuses_mut().get(&id).cloned()).as_ref();
+        let must_end = wait.tick(status, were_stalled.contains(&id), limits);
+        if leads(status) && wait.is_held_for(limits.without_progress) {
+            slow.insert(id, limits.total);
+            stalled.extend(wait.is_held_for(wait.stall_limit).then_some(id));
+        }
+        !(must_end && wait.end(status))
+    });
+    let mut state = lock(state);
+    waits.append(&mut state.waits);
+    (state.waits, state.stalled) = (waits, stalled);
+    state.slow.append(&mut slow);
+    state.slow.retain(|_, ticks| {
+        *ticks -= 1;
+        *ticks > 0
+    });
 }

@@ -5,14 +5,20 @@
 //!
 //! Invariant: the times affect no decision.
 
-use std::cell::Cell;
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::{
+    cell::Cell,
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use storage::Engine;
-use storage::ext::stages::{Stage, StageTimes};
+use storage::{
+    Engine,
+    ext::stages::{Stage, StageTimes},
+};
 
 use crate::{command::WriteCallback, message::Waiting, peer::Peer};
 
@@ -39,19 +45,6 @@ thread_local! {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Starts the records of the entries after index `last`, which were just proposed.
-    pub(super) fn record_proposal_stage(&mut self, last: u64) {
-        let (term, proposed) = (self.node.raft.term(), self.context.leases.clock_time());
-        let proposals = &mut self.proposals.proposed;
-        let first = proposals.partition_point(|proposal| (proposal.term, proposal.index) <= (term, last));
-        for proposal in proposals.range_mut(first..) {
-            let Waiting::Writes(callbacks) = &mut proposal.waiting else { continue };
-            let record = Arc::new(Record { proposed, synced: NOT_YET.into(), committed: NOT_YET.into() });
-            *callbacks = std::mem::take(callbacks).into_iter().map(|inner| with_record(inner, &record)).collect();
-            self.ext.write_stages.0.push_back((proposal.index, record));
-        }
-    }
-
     /// Records the milestones that entries have reached in this round, before the apply worker gets them.
     pub(super) fn record_milestones(&mut self) {
         let (raft, records) = (&self.node.raft, &mut self.ext.write_stages.0);
@@ -96,6 +89,19 @@ pub(crate) fn divide(sent: u64, [proposed, synced, committed]: Milestones, now: 
         (times[stage], began) = (Duration::from_nanos(end - began), end);
     }
     times
+}
+
+/// Starts the records of the entries after index `last`, which were just proposed.
+pub(crate) fn record_proposed<E: Engine>(peer: &mut Peer<E>, last: u64) {
+    let (term, proposed) = (peer.node.raft.term(), peer.context.leases.clock_time());
+    let proposals = &mut peer.proposals.proposed;
+    let first = proposals.partition_point(|proposal| (proposal.term, proposal.index) <= (term, last));
+    for proposal in proposals.range_mut(first..) {
+        let Waiting::Writes(callbacks) = &mut proposal.waiting else { continue };
+        let record = Arc::new(Record { proposed, synced: NOT_YET.into(), committed: NOT_YET.into() });
+        *callbacks = std::mem::take(callbacks).into_iter().map(|inner| with_record(inner, &record)).collect();
+        peer.ext.write_stages.0.push_back((proposal.index, record));
+    }
 }
 
 #[cfg(test)]

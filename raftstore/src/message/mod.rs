@@ -6,14 +6,14 @@ mod persist;
 
 use std::sync::Arc;
 
-use proto::{eraftpb::Snapshot, metapb::Region, raft_serverpb::RaftMessage};
+use proto::{eraftpb::Snapshot, extpb::WriteId, metapb::Region, raft_serverpb::RaftMessage};
 
 use crate::{
     batch::Mail,
     command::{AdminCommand, ReadCommand, WriteCommand},
     env::{KnownRegion, SplitIds},
     event::Interest,
-    ext::expiry::Condition,
+    ext,
     refusal::Refusal,
     snapshot::{ReceivedSnapshot, SnapshotId, Ticket},
     split::{Checked, CutPolicy},
@@ -39,7 +39,8 @@ pub enum PeerMessage<S> {
     Raft(Box<RaftMessage>),
     /// A Raft message with a snapshot and its files.
     Snapshot(Box<ReceivedSnapshot>),
-    /// From a client.
+    /// A write in its released form. The router sends its writes with their ids.
+    #[cfg(not(without_compat))]
     Write(WriteCommand),
     /// From a client.
     Read(ReadCommand<S>),
@@ -134,6 +135,7 @@ impl<S> PeerMessage<S> {
     /// Discards the message. A client's callback gets `reason`.
     pub fn refuse(self, reason: Refusal) {
         match self {
+            #[cfg(not(without_compat))]
             PeerMessage::Write(command) => (command.callback)(Err(reason)),
             PeerMessage::Read(command) | PeerMessage::ReplicaRead { command, .. } => (command.callback)(Err(reason)),
             PeerMessage::Admin(command) => (command.callback)(Err(reason)),
@@ -164,21 +166,29 @@ impl<S> Mail<PeerMessage<S>> {
     pub(crate) fn refuse(self, reason: Refusal) {
         match self {
             Mail::Message(message) => message.refuse(reason),
-            Mail::ConditionalWrite(write) => (write.command.callback)(Err(reason)),
+            Mail::Write(write) => (write.command.callback)(Err(reason)),
             Mail::Applied(_) | Mail::Lookup(_) => {}
         }
     }
 }
 
-/// A write that waits for its proposal.
+/// A write on its way from the router to its proposal.
 pub(crate) struct QueuedWrite {
     pub command: WriteCommand,
-    /// The size of the request, including its condition.
+    /// The size of the request.
     pub bytes: usize,
-    /// What an extension checks before it proposes the write. A client's write has none.
-    pub condition: Option<Condition>,
-    /// The id by which an extension recognises a repeated write.
-    pub id: Option<proto::extpb::WriteId>,
+    /// The id that the client gave it, by which the apply worker recognises a repetition.
+    pub id: Option<WriteId>,
+    /// Only for the store's own deletion of expired keys: the condition under which they may be deleted.
+    pub expiry: Option<ext::expiry::Condition>,
+}
+
+impl QueuedWrite {
+    pub(crate) fn new(mut command: WriteCommand, id: Option<WriteId>) -> Self {
+        let bytes = command.write.size_bytes();
+        let expiry = ext::expiry::take_condition(&mut command.write);
+        Self { command, bytes, id, expiry }
+    }
 }
 
 /// What comes into the mailbox of the store itself.

@@ -4,7 +4,6 @@
 //!
 //! | Component | Its state | Handler |
 //! |---|---|---|
-//! | extensions | what raft-core must know first | `hooks::before_event` |
 //! | raft-core | configuration, applied index, first index | `Peer::update_raft` |
 //! | region map | the ranges of all regions | [`StoreMeta::on_event`](crate::meta::StoreMeta::on_event) |
 //! | peer | its region and its role | `Peer::update_region` |
@@ -26,7 +25,7 @@ use super::{Effects, Peer};
 use crate::{
     error::Result,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent},
-    ext::hooks,
+    ext::{self, hooks},
     message::ApplyReport,
     region::peer_on_store,
 };
@@ -48,10 +47,10 @@ impl<E: Engine> Peer<E> {
                 self.assert_configuration();
             }
             self.proposals.changes.applied_to(applied.index);
-            hooks::on_applied(self, applied.index);
+            ext::lease::extend_by_writes(self, applied.index);
             self.update_commit_broadcast();
             self.leave_joint();
-            hooks::after_applied(self);
+            ext::recovery::remove_lost_member(self);
         }
         Ok(())
     }
@@ -63,7 +62,6 @@ impl<E: Engine> Peer<E> {
 
     /// Passes the region's next event to every component.
     pub(crate) fn on_event(&mut self, mut event: RegionEvent, effects: &mut Effects<E>) -> Result<()> {
-        hooks::before_event(self, &event);
         self.update_raft(&event);
         let uninitialized = self.update_region_map(&mut event)?;
         self.update_region(&event);
@@ -83,8 +81,9 @@ impl<E: Engine> Peer<E> {
 
     fn update_raft(&mut self, event: &RegionEvent) {
         match &event.kind {
-            EventKind::Changed(RegionChange { cause: ChangeCause::ConfChange(change), .. }) => {
-                self.change_configuration(change)
+            EventKind::Changed(RegionChange { cause: ChangeCause::ConfChange(change), after, .. }) => {
+                ext::recovery::update_lost_members(self, after);
+                self.change_configuration(change);
             }
             EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => {
                 self.node.mut_store().finish_restore(*id);

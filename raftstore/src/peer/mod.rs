@@ -16,7 +16,8 @@
 //! | `report/` | Region heartbeats and the peer's status |
 //! | `context.rs`, `ticks.rs` | State shared by a store's peers, [`Effects`], and the schedule of periodic work |
 //!
-//! A call of `hooks::…` enters the [extensions](crate::ext). You can skip it when you follow an operation.
+//! A call of `ext::…` names one of the [extensions](crate::ext), and a call of `hooks::…` runs several in order. None of
+//! them proposes or applies a client's write.
 
 pub(crate) mod admin;
 mod context;
@@ -55,6 +56,7 @@ use self::{
 use crate::{
     error::Result,
     ext::{
+        self,
         hooks::{self, TickStep},
         state::Extensions,
     },
@@ -146,7 +148,7 @@ impl<E: Engine> Peer<E> {
 
     /// Handles one message. [`Peer::finish_round`] does the resulting work.
     ///
-    /// The poller passes the apply worker's reports to `on_applied` in `events.rs` instead.
+    /// The poller passes writes to `on_write` instead, and the apply worker's reports to `on_applied`.
     ///
     /// # Errors
     /// Those of the engines; they are fatal for the store.
@@ -155,11 +157,12 @@ impl<E: Engine> Peer<E> {
         match message {
             #[cfg(not(without_compat))]
             PeerMessage::Applied(applied) => return self.on_applied(applied.into(), effects),
+            #[cfg(not(without_compat))]
+            PeerMessage::Write(command) => self.on_write(crate::message::QueuedWrite::new(command, None), effects),
             PeerMessage::Persisted { ready } if !self.is_serving() => self.on_persisted_after_stop(ready),
             late if !self.is_serving() => self.on_late_message(late),
             PeerMessage::Raft(message) => self.on_raft_message(*message, None, effects),
             PeerMessage::Snapshot(received) => self.on_raft_message(received.message, Some(received.tables), effects),
-            PeerMessage::Write(command) => self.on_write(command),
             PeerMessage::Read(command) => self.on_read(command),
             PeerMessage::Admin(command) => self.on_admin(*command, effects),
             PeerMessage::Persisted { ready } => self.on_persisted(self.backlog.durable_with(ready)),
@@ -179,11 +182,11 @@ impl<E: Engine> Peer<E> {
                     self.node.report_unreachable(peer.id);
                 }
             }
-            PeerMessage::ReplicaRead { .. }
-            | PeerMessage::Follow(_)
-            | PeerMessage::HandOver(_)
-            | PeerMessage::Damaged { .. }
-            | PeerMessage::Neighbour { .. } => return hooks::on_message(self, message, effects),
+            PeerMessage::ReplicaRead { command, ts } => ext::replica_read::on_read(self, command, ts),
+            PeerMessage::Follow(interest) => return ext::data_events::subscribe(self, interest, effects),
+            PeerMessage::HandOver(done) => ext::drain::start(self, done),
+            PeerMessage::Damaged { peer_id, reason } => ext::recovery::on_corruption(self, peer_id, &reason),
+            PeerMessage::Neighbour { .. } => {} // only ends hibernation
         }
         Ok(())
     }
@@ -193,8 +196,11 @@ impl<E: Engine> Peer<E> {
     /// An overloaded store has `missed` some ticks. Raft does not see them, so that overload starts no elections, but
     /// they count for the other periodic work.
     pub fn on_tick(&mut self, missed: u64, effects: &mut Effects<E>) {
-        if !self.is_serving() || hooks::intercept_tick(self, effects) {
+        if !self.is_serving() {
             return;
+        }
+        if self.is_asleep() {
+            return ext::hibernate::tick(self, effects);
         }
         for tick in self.ticks.advance(missed, &self.context.config) {
             match tick {
@@ -236,7 +242,7 @@ impl<E: Engine> Peer<E> {
     /// Those of the engines; they are fatal for the store.
     pub fn finish_round(&mut self, effects: &mut Effects<E>) -> Result<()> {
         if self.is_serving() {
-            hooks::before_proposals(self, effects)?;
+            ext::merge::advance(self, effects)?;
         }
         if !self.is_serving() {
             return Ok(());

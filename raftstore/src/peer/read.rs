@@ -19,7 +19,7 @@ use crate::{
     epoch::EpochRule,
     error::Result,
     event::{EventKind, RegionEvent},
-    ext::hooks,
+    ext,
     records::region_in,
     refusal::Refusal,
 };
@@ -139,7 +139,8 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(crate) fn on_read(&mut self, command: ReadCommand<E::Snapshot>) {
-        let checked = self.check_header(&command.header, EpochRule::DATA).and_then(|()| hooks::check_request(self));
+        let checked =
+            self.check_header(&command.header, EpochRule::DATA).and_then(|()| ext::merge::check_not_frozen(self));
         self.admit_read(checked, command, 0);
     }
 
@@ -204,7 +205,7 @@ impl<E: Engine> Peer<E> {
             std::mem::take(&mut self.reads.rounds).into_iter().partition(can_serve);
         self.reads.rounds = rest;
         if let Some(started) = confirmed.iter().filter_map(|round| round.started).max() {
-            hooks::on_read_confirmed(self, started);
+            ext::lease::extend(self, started);
         }
         if confirmed.iter().all(|round| round.reads.is_empty()) {
             return Ok(());
@@ -229,13 +230,13 @@ impl<E: Engine> Peer<E> {
         Ok(())
     }
 
-    /// Checks a read against the region in the snapshot, which may be newer than the peer's.
+    /// Checks a read against the region in the snapshot. The peer's may lag behind a command that has already responded.
     fn check_snapshot(&self, region: &Region, header: &RequestHeader) -> Result<(), Refusal> {
         EpochRule::DATA.check(region, &header.epoch).map_err(|error| match *self.region == *region {
             true => Refusal::EpochNotMatch { current: self.current_regions() },
             false => error,
         })?;
-        hooks::check_access(region, header)
+        ext::flashback::check(region, header.flashback)
     }
 
     /// Fails the queued reads that have timed out and, on a follower, also those in flight.

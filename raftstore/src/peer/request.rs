@@ -4,7 +4,7 @@ use proto::metapb;
 use storage::Engine;
 
 use super::Peer;
-use crate::{command::RequestHeader, epoch::EpochRule, error::Result, ext::hooks, refusal::Refusal};
+use crate::{command::RequestHeader, epoch::EpochRule, error::Result, ext, refusal::Refusal};
 
 impl<E: Engine> Peer<E> {
     /// Checks that a request is addressed to this peer, and that the peer is initialised.
@@ -39,8 +39,8 @@ impl<E: Engine> Peer<E> {
     /// Checks the header of a write.
     pub(crate) fn check_write_header(&self, header: &RequestHeader) -> Result<(), Refusal> {
         self.check_header(header, EpochRule::DATA)?;
-        hooks::check_request(self)?;
-        hooks::check_access(&self.region, header)
+        ext::merge::check_not_frozen(self)?;
+        ext::flashback::check(&self.region, header.flashback)
     }
 
     pub(crate) fn check_epoch(&self, rule: EpochRule, sent: &metapb::RegionEpoch) -> Result<(), Refusal> {

@@ -28,7 +28,7 @@ use super::{Effects, Peer};
 use crate::{
     error::Result,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent},
-    ext::hooks,
+    ext::{self, hooks},
     membership::conf_state as conf_state_of,
     message::{ApplyWork, SnapshotRequest, Task},
     records::put_applying,
@@ -87,7 +87,7 @@ impl<E: Engine> Peer<E> {
 
     /// Passes raft-core's request for a snapshot to the apply worker, after the entries that are queued there.
     pub(crate) fn request_snapshot(&mut self, effects: &mut Effects<E>) {
-        if !hooks::may_request_snapshot(self) {
+        if !ext::catch_up::admit_snapshot(self) {
             return;
         }
         let Some(ticket) = self.node.mut_store().take_up_generation() else { return };
@@ -99,7 +99,7 @@ impl<E: Engine> Peer<E> {
 
     /// A worker has generated a snapshot, or has failed to.
     pub(crate) fn on_snapshot_generated(&mut self, ticket: &Ticket, snapshot: Option<Box<Snapshot>>) {
-        hooks::on_snapshot_generated(self, snapshot.as_deref());
+        ext::merge::note_generated_snapshot(self, snapshot.as_deref());
         self.node.mut_store().generated(ticket, snapshot);
     }
 
@@ -112,7 +112,7 @@ impl<E: Engine> Peer<E> {
             // Raft still responds, so that the leader learns this peer's commit index.
             return self.step(message);
         }
-        if self.node.raft.pending_snapshot().is_none() && hooks::before_snapshot(self, snapshot) {
+        if self.node.raft.pending_snapshot().is_none() && ext::merge::reserve_sources(self, snapshot) {
             if self.accept(snapshot) && hooks::may_restore(self) {
                 self.step(message);
             }
@@ -122,7 +122,7 @@ impl<E: Engine> Peer<E> {
             }
             let mut meta = self.context.meta.lock();
             meta.release(self.region.id);
-            hooks::on_snapshot_rejected(&mut self.ext, &mut meta);
+            ext::merge::release_sources(&mut self.ext, &mut meta);
         }
         self.context.metrics.snapshots_refused.inc();
     }
@@ -224,7 +224,7 @@ impl<E: Engine> Peer<E> {
                     .lock()
                     .region(id.region_id)
                     .map(|held| (held.start_key.clone(), held.end_key.clone()));
-                let last_copies = hooks::ranges_to_keep(self, old_range.as_ref(), &region);
+                let last_copies = ext::recovery::last_copies(self, old_range.as_ref(), &region);
                 let task = Box::new(RestoreTask { id, region, old_range, tables });
                 effects.tasks.push(Task::Restore { task, last_copies });
             }

@@ -17,7 +17,7 @@ use super::Tombstone;
 use crate::{
     batch::Router,
     error::Result,
-    ext::hooks,
+    ext,
     peer::{Peer, PeerContext, is_initial},
     records::region_state,
     region::has_keys,
@@ -37,7 +37,7 @@ pub(super) fn on_raft_message<E: Engine>(
         router.raft_message(message);
         return Ok(None);
     }
-    if let ControlFlow::Break(response) = hooks::before_create_peer(&message, &mut record, context, &mut meta)? {
+    if let ControlFlow::Break(response) = ext::recovery::admit_new_peer(&message, &mut record, context, &mut meta)? {
         return Ok(response);
     }
     let is_full = meta.uninitialized_count() >= context.config.max_uninitialized_peers;

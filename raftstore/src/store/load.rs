@@ -19,7 +19,7 @@ use storage::{Cf, Cursor, Durability, Engine, WriteBatch};
 use crate::{
     batch::Router,
     error::{Error, Result},
-    ext::hooks,
+    ext::{self, hooks},
     keys,
     peer::{Peer, PeerContext},
     records::{clear_region, largest_id_in, read, region_states},
@@ -51,7 +51,9 @@ pub(crate) fn load_peers<E: Engine>(
         };
         if whole {
             let mut peer = Peer::load(context.clone(), region.clone())?;
-            hooks::on_peer_loaded(&mut peer, state);
+            if let Some(merge) = state.merge_state {
+                ext::merge::freeze(&mut peer, merge);
+            }
             info!(context.logger, "loaded a peer"; "region" => peer.region_id(), "peer" => peer.peer().id,
                 "applied" => peer.applied_index());
             add_to_region_map(context, &region)?;
@@ -63,7 +65,7 @@ pub(crate) fn load_peers<E: Engine>(
         regions.push(region);
     }
     snapshots.clear(&unrestored)?;
-    hooks::after_load(context, regions)
+    ext::recovery::after_load(context, regions)
 }
 
 /// Adds a region to the region map, unless it overlaps one that is already loaded.

@@ -13,7 +13,7 @@ use crate::{
     config::Config,
     env::SchedulerLink,
     error::Result,
-    ext::{hooks, liveness::LivingStores, state::StoreExtensions},
+    ext::{self, hooks, liveness::LivingStores, state::StoreExtensions},
     message::{Lookup, StoreMessage},
     peer::PeerContext,
 };
@@ -77,6 +77,6 @@ impl<E: Engine> StoreHandler<E> for StoreMachine {
         router: &Router<E>,
         context: &Arc<PeerContext<E>>,
     ) -> Result<Option<RaftMessage>> {
-        hooks::on_lookup(self, lookup, router, context).map(|()| None)
+        ext::recovery::on_lookup(self, lookup, router, context).map(|()| None)
     }
 }

@@ -14,7 +14,7 @@ use storage::{Cf, Cursor, Engine, Reader};
 use super::Worker;
 use crate::{
     error::{Error, Result},
-    ext::hooks,
+    ext::{self, hooks},
     membership::conf_state,
     message::{GenerateTask, PeerMessage},
     snapshot::SnapshotId,
@@ -38,7 +38,7 @@ impl<E: Engine> Worker<E> {
             Err(error) => {
                 self.router.metrics().snapshots_cancelled.inc();
                 warn!(self.logger, "did not generate a snapshot"; "region" => region_id, "index" => id.index, "error" => %error);
-                let _not_fatal = hooks::on_scan_error(&self.router, region_id, error);
+                let _not_fatal = ext::recovery::on_scan_error(&self.router, region_id, error);
                 None
             }
         };

@@ -7,7 +7,7 @@ use storage::Engine;
 use super::Worker;
 use crate::{
     error::{Error, Result},
-    ext::hooks,
+    ext,
     message::PeerMessage,
     snapshot::{RestoreTask, restore},
 };
@@ -16,7 +16,7 @@ impl<E: Engine> Worker<E> {
     /// Only the engine's errors are fatal.
     pub(super) fn restore(&self, task: RestoreTask, last_copies: &[(Bytes, Bytes)]) -> Result<()> {
         let id = task.id;
-        hooks::keep_ranges(&self.engines.kv, last_copies, self.router.metrics(), &self.logger)?;
+        ext::recovery::quarantine::copy_ranges(&self.engines.kv, last_copies, self.router.metrics(), &self.logger)?;
         let ok = match restore(&self.engines.kv, task, &self.logger) {
             Ok(()) => true,
             Err(Error::Engine(error)) => return Err(Error::Engine(error)),

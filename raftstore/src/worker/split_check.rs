@@ -6,7 +6,7 @@ use storage::Engine;
 use super::Worker;
 use crate::{
     error::Result,
-    ext::hooks,
+    ext,
     message::{PeerMessage, SplitCheckTask, SplitChecked},
     split::check_region,
 };
@@ -15,11 +15,11 @@ impl<E: Engine> Worker<E> {
     pub(super) fn check_split(&self, task: &SplitCheckTask) -> Result<()> {
         let SplitCheckTask { region, walk: scan, limits, policy } = task;
         let snapshot = self.engines.kv.snapshot();
-        let scanned = hooks::override_split_check(&self.router, &snapshot, region, limits, *policy)
-            .unwrap_or_else(|| check_region(&snapshot, region, limits, *policy));
+        let scanned = check_region(&snapshot, region, limits, *policy)
+            .and_then(|found| ext::exact_split::refine(self.router.features(), &snapshot, task, found));
         let found = match scanned {
             Ok(found) => found,
-            Err(error) => return hooks::on_scan_error(&self.router, region.id, error),
+            Err(error) => return ext::recovery::on_scan_error(&self.router, region.id, error),
         };
         let checked = SplitChecked { walk: *scan, policy: *policy, found };
         // A region that is gone meanwhile no longer cares.

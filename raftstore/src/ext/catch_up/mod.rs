@@ -26,5 +26,6 @@ mod window;
 pub(crate) use budget::Budgets;
 pub(crate) use leader::Followers;
 pub use reader::LogReader;
+pub(crate) use snapshots::{admit_snapshot, log_needed_after};
 pub(crate) use status::CatchingUp;
 pub(crate) use terms::Terms;

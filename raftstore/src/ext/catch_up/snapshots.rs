@@ -41,21 +41,6 @@ impl<E: Engine> Peer<E> {
         self.size_bound().map(|(bytes, _)| 2 * bytes + self.snapshot_overhead())
     }
 
-    /// The index after which followers are being sent old entries. Compacting those would start a snapshot, after
-    /// which the follower would lag as far again.
-    pub(in crate::ext) fn needed_by_catch_up(&self) -> Option<u64> {
-        let (raft, limit) = (&self.node.raft, self.max_backlog().unwrap_or(self.context.config.split.split_bytes));
-        let next = self.ext.followers.list.iter().filter_map(|follower| {
-            let progress = raft.tracker().get(follower.id)?;
-            let is_served = follower.is_served(progress, raft.committed(), self.ticks.now());
-            (is_served && self.is_on_live_store(follower.id)).then_some(progress.matched + 1)
-        });
-        let is_worthwhile =
-            |next: &u64| (raft.first_index()..=raft.committed()).contains(next) && self.log_bytes_from(*next) <= limit;
-        let first = next.filter(is_worthwhile).min()?;
-        (!self.context.meta.ext.disks.has_full_replica(&self.region)).then_some(first - 1)
-    }
-
     /// Compacts the log past a follower's `next` index if the region is much smaller than its `backlog`, so that it
     /// gets a snapshot. Returns whether that was proposed.
     pub(super) fn skip_log_if_cheaper(&mut self, next: u64, backlog: u64) -> bool {
@@ -72,41 +57,56 @@ impl<E: Engine> Peer<E> {
         }
         is_proposed
     }
+}
 
-    /// Charges the snapshots in progress. Returns false if Raft wants another, and its destination has no room.
-    pub(in crate::ext) fn charge_snapshots(&mut self) -> bool {
-        let (mut followers, now) = (std::mem::take(&mut self.ext.followers.list), self.ticks.now());
-        let (generation, config) = (&self.node.store().generation, &self.context.config);
-        let (mut is_needed, mut is_granted) = (false, false);
-        for follower in &mut followers {
-            let Some(progress) = self.node.raft.tracker().get(follower.id) else { continue };
-            let is_sending = progress.state == ProgressState::Snapshot;
-            let needs = !is_sending
-                && progress.next < self.node.raft.first_index()
-                && (progress.recent_active || self.is_on_live_store(follower.id));
-            if generation.is_running() {
-                follower.generated_at = now;
-            }
-            // Raft sends a finished snapshot at the follower's next response, which may never come.
-            let is_prepared =
-                generation.is_running() || generation.is_ready() && now < follower.generated_at + MIN_PATIENCE;
-            let (limit, size) = (config.split.split_bytes.saturating_mul(FULL_REGIONS), self.size_bound());
-            // Regions without a quorum must not wait for rebalancing, so they have a share of their own.
-            let has_room =
-                || follower.budget.used(Resource::Snapshots) / (1 + u64::from(self.quorum_needs(follower))) < limit;
-            let begins = needs && generation.is_wanted() && has_room();
-            if begins {
-                (follower.generated_at, is_granted) = (now, true);
-            }
-            // A region of unknown size counts as a quarter of a full one.
-            let bytes = size.map_or(config.split.split_bytes / 4, |(bytes, _)| bytes).max(limit / MAX_SNAPSHOTS);
-            follower.snapshot.set(if begins || is_sending || needs && is_prepared { bytes } else { 0 });
-            if is_sending && now >= follower.generated_at + LONG_WAIT {
-                self.mark_lagging(follower);
-            }
-            is_needed |= needs;
+/// Charges the snapshots in progress. Returns false if Raft wants another, and its destination's budget is exhausted.
+pub(crate) fn admit_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
+    let (mut followers, now) = (std::mem::take(&mut peer.ext.followers.list), peer.ticks.now());
+    let (generation, config) = (&peer.node.store().generation, &peer.context.config);
+    let (mut is_needed, mut is_granted) = (false, false);
+    for follower in &mut followers {
+        let Some(progress) = peer.node.raft.tracker().get(follower.id) else { continue };
+        let is_sending = progress.state == ProgressState::Snapshot;
+        let needs = !is_sending
+            && progress.next < peer.node.raft.first_index()
+            && (progress.recent_active || peer.is_on_live_store(follower.id));
+        if generation.is_running() {
+            follower.generated_at = now;
         }
-        self.ext.followers.list = followers;
-        is_granted || !is_needed
+        // Raft sends a finished snapshot at the follower's next response, which may never come.
+        let is_prepared =
+            generation.is_running() || generation.is_ready() && now < follower.generated_at + MIN_PATIENCE;
+        let (limit, size) = (config.split.split_bytes.saturating_mul(FULL_REGIONS), peer.size_bound());
+        // Regions without a quorum must not wait for rebalancing, so they have a share of their own.
+        let has_room =
+            || follower.budget.used(Resource::Snapshots) / (1 + u64::from(peer.quorum_needs(follower))) < limit;
+        let begins = needs && generation.is_wanted() && has_room();
+        if begins {
+            (follower.generated_at, is_granted) = (now, true);
+        }
+        // A region of unknown size counts as a quarter of a full one.
+        let bytes = size.map_or(config.split.split_bytes / 4, |(bytes, _)| bytes).max(limit / MAX_SNAPSHOTS);
+        follower.snapshot.set(if begins || is_sending || needs && is_prepared { bytes } else { 0 });
+        if is_sending && now >= follower.generated_at + LONG_WAIT {
+            peer.mark_lagging(follower);
+        }
+        is_needed |= needs;
     }
+    peer.ext.followers.list = followers;
+    is_granted || !is_needed
+}
+
+/// The index after which followers are being sent old entries. Compacting those would start a snapshot, after
+/// which the follower would lag as far again.
+pub(crate) fn log_needed_after<E: Engine>(peer: &Peer<E>) -> Option<u64> {
+    let (raft, limit) = (&peer.node.raft, peer.max_backlog().unwrap_or(peer.context.config.split.split_bytes));
+    let next = peer.ext.followers.list.iter().filter_map(|follower| {
+        let progress = raft.tracker().get(follower.id)?;
+        let is_served = follower.is_served(progress, raft.committed(), peer.ticks.now());
+        (is_served && peer.is_on_live_store(follower.id)).then_some(progress.matched + 1)
+    });
+    let is_worthwhile =
+        |next: &u64| (raft.first_index()..=raft.committed()).contains(next) && peer.log_bytes_from(*next) <= limit;
+    let first = next.filter(is_worthwhile).min()?;
+    (!peer.context.meta.ext.disks.has_full_replica(&peer.region)).then_some(first - 1)
 }

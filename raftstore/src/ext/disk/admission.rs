@@ -116,19 +116,22 @@ impl<E: Engine> Router<E> {
     pub fn disk(&self) -> &Arc<LocalDisk> {
         &self.meta().ext.disks.local
     }
+}
 
-    /// Checks that a region has disk space for a write. A request that is not for the leader of the region's current
-    /// version passes, so that the peer redirects it.
-    pub(crate) fn check_space(&self, header: &RequestHeader, adds_data: impl FnOnce() -> bool) -> storage::Result<()> {
-        let disks = &self.meta().ext.disks;
-        if !disks.is_any_short() {
-            return Ok(());
-        }
-        let is_addressee = |status: &&PeerStatus| {
-            status.role == Role::Leader
-                && status.region.region_epoch.unwrap_or_default().version <= header.epoch.version
-        };
-        let leader = self.statuses_mut().get(&header.region_id).filter(is_addressee).cloned();
-        leader.map_or(Ok(()), |leader| disks.check_write(&leader.region, &leader.peer, adds_data()))
+/// Checks that a region has disk space for a write. A request that is not for the leader of the region's current
+/// version passes, so that the peer redirects it.
+pub(crate) fn check_space<E: Engine>(
+    router: &Router<E>,
+    header: &RequestHeader,
+    adds_data: impl FnOnce() -> bool,
+) -> storage::Result<()> {
+    let disks = &router.meta().ext.disks;
+    if !disks.is_any_short() {
+        return Ok(());
     }
+    let is_addressee = |status: &&PeerStatus| {
+        status.role == Role::Leader && status.region.region_epoch.unwrap_or_default().version <= header.epoch.version
+    };
+    let leader = router.statuses_mut().get(&header.region_id).filter(is_addressee).cloned();
+    leader.map_or(Ok(()), |leader| disks.check_write(&leader.region, &leader.peer, adds_data()))
 }

@@ -27,10 +27,11 @@ mod local;
 mod monitor;
 mod replicas;
 
+pub(crate) use admission::check_space;
 pub(crate) use gauge::Gauge;
 pub use local::{DiskState, LocalDisk};
 pub use monitor::DiskMonitor;
-pub(crate) use monitor::Probe;
+pub(crate) use monitor::{Probe, take_probe, tick_monitor};
 pub(crate) use replicas::Disks;
 pub use storage::disk_latency::DiskCondition;
 pub(crate) use storage::disk_latency::LatencyReport;

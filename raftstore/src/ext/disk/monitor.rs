@@ -210,22 +210,6 @@ impl<E: Engine> Router<E> {
     }
 }
 
-impl<E: Engine, T: Transport> RaftPoller<E, T> {
-    pub(in crate::ext) fn tick_disk_monitor(&self) {
-        let log = match &self.persist {
-            PersistRoute::Stage(queue) => Some(queue),
-            PersistRoute::Inline(_) => None,
-        };
-        let queues = Queues { log, apply: &self.downstream.apply };
-        // A write that fails stops the store, which could otherwise still serve reads.
-        let may_probe = self.router.disk().state() != DiskState::Full;
-        if self.router.disk_monitor().tick(&queues, may_probe, &self.context.logger) {
-            // Wakes the hibernating leaders that can now transfer leadership.
-            self.router.broadcast(|| PeerMessage::Neighbour { store_id: self.context.store_id, lives: true });
-        }
-    }
-}
-
 impl<E: Engine> ApplyWorker<E> {
     /// Declares that the driver runs a round whenever [`has_work`](Self::has_work). Any other driver is woken for a
     /// disk probe by a task without effect.
@@ -233,13 +217,28 @@ impl<E: Engine> ApplyWorker<E> {
         self.gauge.watches_probes.store(true, Ordering::Relaxed);
     }
 
-    /// Adds the write of a queued probe to the batch. Returns whether there was one.
-    pub(in crate::ext) fn probe_disk(&mut self) -> bool {
-        self.probes.try_recv().map(|probe| self.add_probe(probe)).is_ok()
-    }
-
     /// Adds the write of a probe that the driver has already received.
     pub(crate) fn add_probe(&mut self, _: Probe) {
         self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
     }
+}
+
+/// Measures the disk's latency, before a poller ticks the store.
+pub(crate) fn tick_monitor<E: Engine, T: Transport>(poller: &RaftPoller<E, T>) {
+    let log = match &poller.persist {
+        PersistRoute::Stage(queue) => Some(queue),
+        PersistRoute::Inline(_) => None,
+    };
+    let queues = Queues { log, apply: &poller.downstream.apply };
+    // A write that fails stops the store, which could otherwise still serve reads.
+    let may_probe = poller.router.disk().state() != DiskState::Full;
+    if poller.router.disk_monitor().tick(&queues, may_probe, &poller.context.logger) {
+        // Wakes the hibernating leaders that can now transfer leadership.
+        poller.router.broadcast(|| PeerMessage::Neighbour { store_id: poller.context.store_id, lives: true });
+    }
+}
+
+/// Adds the write of a queued probe to the batch. Returns whether there was one.
+pub(crate) fn take_probe<E: Engine>(worker: &mut ApplyWorker<E>) -> bool {
+    worker.probes.try_recv().map(|probe| worker.add_probe(probe)).is_ok()
 }

@@ -1,11 +1,11 @@
 //! The scan for split keys while exact splits are allowed ([`super`]).
 //!
-//! It first looks for encodings with [`check_region`], and scans again only if those do not divide the region.
+//! [`check_region`] looks for encodings first. This module scans again only if those do not divide the region.
 
 use bytes::Bytes;
-use proto::metapb::Region;
+use proto::{keyspace, metapb::Region};
 use storage::{
-    Reader,
+    Features, Reader,
     boundary::{self, Place},
     codec::{encode_bytes, is_encoded},
 };
@@ -13,6 +13,7 @@ use storage::{
 use super::{separator, with_guards};
 use crate::{
     error::Result,
+    message::SplitCheckTask,
     split::{Checked, CutPolicy, SplitLimits, check_region, scan},
 };
 
@@ -26,7 +27,29 @@ pub fn check_region_exactly<R: Reader>(
     limits: &SplitLimits,
     policy: CutPolicy,
 ) -> Result<Checked> {
-    let found = check_region(reader, region, limits, policy)?;
+    add_exact_keys(reader, region, limits, policy, check_region(reader, region, limits, policy)?)
+}
+
+/// Improves what [`check_region`] has `found` with exact split keys, if the cluster and the region allow them.
+pub(crate) fn refine<R: Reader>(
+    features: &Features,
+    reader: &R,
+    task: &SplitCheckTask,
+    found: Checked,
+) -> Result<Checked> {
+    if !features.exact_splits() || keyspace::of_region(&task.region).is_some() {
+        return Ok(found);
+    }
+    add_exact_keys(reader, &task.region, &task.limits, task.policy, found)
+}
+
+fn add_exact_keys<R: Reader>(
+    reader: &R,
+    region: &Region,
+    limits: &SplitLimits,
+    policy: CutPolicy,
+    found: Checked,
+) -> Result<Checked> {
     let cuts = match policy {
         CutPolicy::Limits if found.cuts.is_empty() && is_oversized(&found, limits) => {
             cut_oversized(reader, region, limits, &found)?

@@ -13,6 +13,8 @@ mod tests;
 pub(super) mod unsplittable;
 
 pub use checker::check_region_exactly;
+pub(crate) use checker::refine;
+pub(crate) use unsplittable::{is_rescan_due, note_scan_start, on_no_split_key};
 
 use bytes::Bytes;
 use proto::{
@@ -21,6 +23,7 @@ use proto::{
     raft_cmdpb::{BatchSplitRequest, SplitRequest},
 };
 use storage::{
+    Engine,
     boundary::{self, Place},
     codec::{decode_bytes_exact, encode_bytes, is_encoded},
     mvcc::Key,
@@ -28,6 +31,7 @@ use storage::{
 
 use crate::{
     error::Result,
+    peer::Peer,
     refusal::Refusal,
     region::contains_key,
     split::{self, bound_between},
@@ -89,16 +93,20 @@ pub(crate) fn keys_to_propose(region: &Region, keys: Vec<Bytes>, exact_splits: b
     Ok(with_guards(region, keys))
 }
 
+/// Whether a split has a key that is not an encoding.
+pub(crate) fn is_exact(request: &BatchSplitRequest) -> bool {
+    request.requests.iter().any(|new| !is_encoded(&new.split_key))
+}
+
 /// [`split::parts_of`], extended to split keys that are not encodings.
 ///
 /// # Errors
 /// Those of [`split::parts_of`], and [`Refusal::AdminRefused`] for a key that must never be a boundary.
 pub fn parts_of(region: &Region, request: &BatchSplitRequest) -> Result<Vec<Region>, Refusal> {
-    let keys = || request.requests.iter().map(|new| &new.split_key);
-    if keys().all(|key| is_encoded(key)) {
+    if !is_exact(request) {
         return split::parts_of(region, request);
     }
-    check_boundaries(region, keys(), true)?;
+    check_boundaries(region, request.requests.iter().map(|new| &new.split_key), true)?;
     // Encoding preserves order, so the encoded range splits at the encoded keys in the same way.
     let encode = |new: &SplitRequest| SplitRequest { split_key: Key::bound(&new.split_key), ..new.clone() };
     let request = BatchSplitRequest { requests: request.requests.iter().map(encode).collect(), ..request.clone() };
@@ -109,4 +117,16 @@ pub fn parts_of(region: &Region, request: &BatchSplitRequest) -> Result<Vec<Regi
 
 fn map_bounds(region: Region, map: impl Fn(&[u8]) -> Bytes) -> Region {
     Region { start_key: map(&region.start_key), end_key: map(&region.end_key), ..region }
+}
+
+/// The keys to propose for a request that the core has rejected with `refusal`, if they are valid for an exact split.
+pub(crate) fn check_requested_keys<E: Engine>(
+    peer: &Peer<E>,
+    keys: Vec<Bytes>,
+    refusal: Refusal,
+) -> Result<Vec<Bytes>, Refusal> {
+    if keys.iter().all(|key| is_encoded(key)) {
+        return Err(refusal);
+    }
+    keys_to_propose(&peer.region, keys, peer.exact_splits())
 }

@@ -69,14 +69,6 @@ impl<E: Engine> Peer<E> {
         self.ext.unsplittable.as_ref().is_some_and(|last| last.may_split_now(self.exact_splits()))
     }
 
-    /// Records a scan that found no split key.
-    pub(in crate::ext) fn note_no_split_key(&mut self, found: &Checked) {
-        let was_exact = self.ext.scan_began_exact && self.exact_splits();
-        let is_oversized = is_oversized(found, &self.context.config.split);
-        self.ext.unsplittable = is_oversized.then(|| Unsplittable::new(found, was_exact));
-        self.list_unsplittable(self.is_leader());
-    }
-
     /// See [`Peer::on_event`].
     pub(in crate::ext) fn update_unsplittable(&mut self, event: &RegionEvent) {
         match &event.kind {
@@ -92,16 +84,6 @@ impl<E: Engine> Peer<E> {
 
     fn list_unsplittable(&self, leads: bool) {
         self.context.meta.lock().set_unsplittable(self.region.id, leads && self.ext.unsplittable.is_some());
-    }
-
-    /// The response to a request to split in the middle, if the scan found no split key.
-    pub(in crate::ext) fn no_split_key(&self, found: &Checked) -> Refusal {
-        let cause = "the region has no possible split key";
-        let is_exact_possible = found.keys > 1 && proto::keyspace::of_region(&self.region).is_none();
-        self.admin_refused(match is_exact_possible && !self.exact_splits() {
-            true => format!("{cause}: {EXACT_SPLITS_ARE_OFF}"),
-            false => cause.to_owned(),
-        })
     }
 }
 
@@ -119,4 +101,29 @@ impl StoreMeta {
             false => self.ext.unsplittable.remove(&region_id),
         };
     }
+}
+
+/// Whether a region whose last scan found no split key is to be scanned again. `None` for any other region.
+pub(crate) fn is_rescan_due<E: Engine>(peer: &Peer<E>, has_grown: bool) -> Option<bool> {
+    peer.ext.unsplittable.as_ref().map(|last| peer.awaits_exact_split() || last.has_changed(has_grown))
+}
+
+/// Records whether the scan that starts may choose exact split keys.
+pub(crate) fn note_scan_start<E: Engine>(peer: &mut Peer<E>) {
+    peer.ext.scan_began_exact = peer.exact_splits();
+}
+
+/// Records a scan that found no split key. Returns the error for a request that waited for it.
+pub(crate) fn on_no_split_key<E: Engine>(peer: &mut Peer<E>, found: &Checked) -> Refusal {
+    let was_exact = peer.ext.scan_began_exact && peer.exact_splits();
+    let is_oversized = is_oversized(found, &peer.context.config.split);
+    peer.ext.unsplittable = is_oversized.then(|| Unsplittable::new(found, was_exact));
+    peer.list_unsplittable(peer.is_leader());
+
+    let cause = "the region has no possible split key";
+    let is_exact_possible = found.keys > 1 && proto::keyspace::of_region(&peer.region).is_none();
+    peer.admin_refused(match is_exact_possible && !peer.exact_splits() {
+        true => format!("{cause}: {EXACT_SPLITS_ARE_OFF}"),
+        false => cause.to_owned(),
+    })
 }

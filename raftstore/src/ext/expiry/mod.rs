@@ -19,13 +19,11 @@ use std::{
 use bytes::Bytes;
 use storage::{Cf, Modify, raw};
 
-use crate::{
-    command::{Write, WriteCommand},
-    message::QueuedWrite,
-};
+use crate::command::Write;
 
 #[cfg(not(core_only))]
 pub use expirer::{Expirer, Progress, Sweep};
+pub(crate) use propose::keep_unchanged;
 
 /// The write that deletes those of the raw `keys` that no entry after `snapshot_index` writes. It fails with
 /// `ServerIsBusy` if the leader cannot check these entries.
@@ -44,23 +42,13 @@ pub(crate) struct Condition {
     pub(crate) snapshot_index: u64,
 }
 
-impl Condition {
-    /// The condition of a write, if it is a [`deletion`].
-    pub(super) fn of(write: &Write) -> Option<Self> {
-        let Write::Changes(changes) = write else { return None };
-        let Modify::Put { cf: Cf::Raft, value, .. } = changes.first()? else { return None };
-        Some(Self { snapshot_index: u64::from_be_bytes(value[..].try_into().ok()?) })
-    }
-}
-
-impl From<WriteCommand> for QueuedWrite {
-    fn from(mut command: WriteCommand) -> Self {
-        let (bytes, condition) = (command.write.size_bytes(), Condition::of(&command.write));
-        if let (Write::Changes(changes), Some(_)) = (&mut command.write, condition) {
-            changes.retain(|change| change.cf() == Cf::Raw);
-        }
-        Self { command, bytes, condition, id: None }
-    }
+/// If a write is a [`deletion`], leaves only its deletes in it, and returns its condition.
+pub(crate) fn take_condition(write: &mut Write) -> Option<Condition> {
+    let Write::Changes(changes) = write else { return None };
+    let Modify::Put { cf: Cf::Raft, value, .. } = changes.first()? else { return None };
+    let condition = Condition { snapshot_index: u64::from_be_bytes(value[..].try_into().ok()?) };
+    changes.retain(|change| change.cf() == Cf::Raw);
+    Some(condition)
 }
 
 /// The earlier of two optional times.

@@ -18,6 +18,8 @@
 
 pub(super) mod round;
 
+pub(crate) use round::add_turns;
+
 use proto::{
     eraftpb::MessageType,
     metapb,
@@ -295,26 +297,6 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Handles the turn of a hibernating peer.
-    pub(in crate::ext) fn tick_hibernated(&mut self, effects: &mut Effects<E>) {
-        if self.is_leader() && self.awaits_exact_split() {
-            self.wake();
-        }
-        if self.is_leader() {
-            effects.heartbeats.push(self.heartbeat());
-            return;
-        }
-        if self.ext.hibernation.awaits_leader {
-            return self.wake();
-        }
-        self.ext.hibernation.turns += 1;
-        let leader = self.region.peers.iter().find(|peer| peer.id == self.leadership.leader_id).copied();
-        if let Some(leader) = leader.filter(|_| self.ext.hibernation.turns.is_multiple_of(TURNS_PER_LEADER_CHECK)) {
-            self.ext.hibernation.awaits_leader = true;
-            effects.messages.push(self.extra_message(leader, ExtraMessageType::MsgCheckStalePeer, 0));
-        }
-    }
-
     /// Whether the leader will compact its log even without further writes.
     pub(in crate::ext) fn has_log_to_compact(&self) -> bool {
         let (first, last) = (self.node.store().truncated().index + 1, self.node.raft.last_index());
@@ -332,5 +314,25 @@ impl<E: Engine> Peer<E> {
         // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its
         // exercise.
         self.splits.is_pending() || size.is_scanning() || !size.is_known() || self.is_split_check_due()
+    }
+}
+
+/// Handles a tick of a hibernating peer, which gets one only at its turn.
+pub(crate) fn tick<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) {
+    if peer.is_leader() && peer.awaits_exact_split() {
+        peer.wake();
+    }
+    if peer.is_leader() {
+        effects.heartbeats.push(peer.heartbeat());
+        return;
+    }
+    if peer.ext.hibernation.awaits_leader {
+        return peer.wake();
+    }
+    peer.ext.hibernation.turns += 1;
+    let leader = peer.region.peers.iter().find(|member| member.id == peer.leadership.leader_id).copied();
+    if let Some(leader) = leader.filter(|_| peer.ext.hibernation.turns.is_multiple_of(TURNS_PER_LEADER_CHECK)) {
+        peer.ext.hibernation.awaits_leader = true;
+        effects.messages.push(peer.extra_message(leader, ExtraMessageType::MsgCheckStalePeer, 0));
     }
 }

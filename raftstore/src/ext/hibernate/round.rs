@@ -47,18 +47,18 @@ impl<E: Engine> Router<E> {
             (true, false) => drop(self.awake().insert(region_id, mailbox.clone())),
         }
     }
+}
 
-    /// Adds the hibernating peers whose turn it is in this tick.
-    pub(in crate::ext) fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
-        let (peers, mut round) = (self.peers(), self.ext().round.lock());
-        let round = round.as_mut().expect("invariant: the lock is not poisoned");
-        let count = round.next(peers.len() as u64) as usize;
-        let turn = (Bound::Excluded(round.last), Bound::Unbounded);
-        for (region_id, mailbox) in peers.range(turn).take(count) {
-            round.last = *region_id;
-            if mailbox.is_asleep() {
-                due.push(mailbox.clone());
-            }
+/// Adds the hibernating peers whose turn it is in this tick.
+pub(crate) fn add_turns<E: Engine>(router: &Router<E>, due: &mut Vec<Arc<PeerMailbox<E>>>) {
+    let (peers, mut round) = (router.peers(), router.ext().round.lock());
+    let round = round.as_mut().expect("invariant: the lock is not poisoned");
+    let count = round.next(peers.len() as u64) as usize;
+    let turn = (Bound::Excluded(round.last), Bound::Unbounded);
+    for (region_id, mailbox) in peers.range(turn).take(count) {
+        round.last = *region_id;
+        if mailbox.is_asleep() {
+            due.push(mailbox.clone());
         }
     }
 }

@@ -22,14 +22,12 @@ use crate::{
     error::Result,
     ext::{
         consistency::is_marker,
-        keyspace,
-        leadership::Reason,
+        keyspace, memory_locks,
         merge::{self, Step},
     },
-    membership::{self, changes_of},
+    membership::changes_of,
     peer::Peer,
     refusal::Refusal,
-    region::peer_on_store,
 };
 
 /// An admin command of an extension.
@@ -172,7 +170,7 @@ pub(crate) fn before_propose_admin<E: Engine>(
     let compact_index = request.compact_log.map_or(0, |compact| compact.compact_index);
     peer.ext.merges.compacting_to = peer.ext.merges.compacting_to.max(compact_index);
     if rule.moves_version {
-        peer.log_locks();
+        memory_locks::propose_all(peer);
     }
     Ok(())
 }
@@ -204,27 +202,4 @@ pub(crate) fn apply_admin<E: Engine>(
             Ok(AdminResponse { compact_log: Some(CompactLogResponse {}), ..response })
         }
     }))
-}
-
-/// Whether a conf change is proposed without the core's checks. After a majority loss, a learner may lead, and a commit
-/// needs every survivor anyway.
-pub(crate) fn exempts_conf_change<E: Engine>(peer: &Peer<E>, request: &AdminRequest) -> bool {
-    let next = || membership::region_after(&peer.region, changes_of(request)?).ok();
-    peer.node.raft.tracker().needs_all()
-        && next().is_some_and(|next| peer_on_store(&next, peer.context.store_id).is_some())
-}
-
-/// Checks the target of a requested leader transfer.
-pub(crate) fn check_transfer<E: Engine>(peer: &Peer<E>, target: u64) -> Result<(), Refusal> {
-    peer.check_requested_successor(target)
-}
-
-/// The leader is about to start a transfer.
-pub(crate) fn before_transfer<E: Engine>(peer: &mut Peer<E>) {
-    peer.log_locks();
-}
-
-/// The voter that should take over from a leader that has no vote in `next`.
-pub(crate) fn successor_in<E: Engine>(peer: &Peer<E>, next: &proto::metapb::Region) -> Option<u64> {
-    peer.choose_successor_for(Reason::ConfChange(next))
 }

@@ -20,23 +20,6 @@ pub(crate) fn before_applied<E: Engine>(peer: &mut Peer<E>, report: &ApplyReport
     peer.context.meta.ext.new_expiries.note(peer.region.id, report.growth.ext.earliest_expiry);
 }
 
-/// The report's events are handled, and nothing has been proposed since.
-pub(crate) fn on_applied<E: Engine>(peer: &mut Peer<E>, index: u64) {
-    peer.extend_lease_by_writes(index);
-}
-
-/// The core has made the proposals that follow from the report.
-pub(crate) fn after_applied<E: Engine>(peer: &mut Peer<E>) {
-    peer.remove_gone();
-}
-
-/// No component has seen the event yet.
-pub(crate) fn before_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent) {
-    if let EventKind::Changed(RegionChange { cause: ChangeCause::ConfChange(_), after, .. }) = &event.kind {
-        peer.count_lost_in(after);
-    }
-}
-
 /// The region map is about to handle the event, under the same lock.
 pub(crate) fn before_region_map_update(meta: &mut StoreMeta, event: &RegionEvent) {
     let EventKind::Changed(RegionChange { cause: ChangeCause::Extension(cause), after, .. }) = &event.kind else {
@@ -69,11 +52,6 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
         peer.ext.last_split = Some(event.index);
     }
     Ok(())
-}
-
-/// The peer has begun to follow a leader.
-pub(crate) fn on_new_leader<E: Engine>(peer: &mut Peer<E>) {
-    peer.count_gone_again();
 }
 
 /// A member says that this peer was removed. If the peer must stay for now, it will be notified again.

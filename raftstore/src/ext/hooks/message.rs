@@ -10,55 +10,29 @@ use slog::debug;
 use storage::Engine;
 
 use crate::{
-    error::Result,
     ext::{lease::grants::carries_grant, merge::FROZEN},
     message::PeerMessage,
     peer::{Effects, Peer},
 };
 
-/// Any message has arrived.
+/// A message has arrived.
 pub(crate) fn before_message<E: Engine>(
     peer: &mut Peer<E>,
     message: &PeerMessage<E::Snapshot>,
     effects: &mut Effects<E>,
 ) {
     peer.wake_on_message(message);
-    if matches!(message, PeerMessage::Write(_) | PeerMessage::Read(_)) && peer.is_serving() {
+    if matches!(message, PeerMessage::Read(_)) && peer.is_serving() {
         peer.note_client_request(effects);
     }
 }
 
-/// Handles a message of a kind that the core does not know.
-pub(crate) fn on_message<E: Engine>(
-    peer: &mut Peer<E>,
-    message: PeerMessage<E::Snapshot>,
-    effects: &mut Effects<E>,
-) -> Result<()> {
-    match message {
-        PeerMessage::ReplicaRead { command, ts } => peer.on_replica_read(command, ts),
-        PeerMessage::Follow(interest) => peer.on_follow(interest, effects)?,
-        PeerMessage::HandOver(done) => peer.on_drain(done),
-        PeerMessage::Damaged { peer_id, reason } => peer.on_corruption(peer_id, &reason),
-        PeerMessage::Neighbour { .. } => {} // only ends hibernation
-        #[cfg(not(without_compat))]
-        PeerMessage::Applied(_) => unreachable!("the core handles its own messages"),
-        PeerMessage::Raft(_)
-        | PeerMessage::Snapshot(_)
-        | PeerMessage::Write(_)
-        | PeerMessage::Read(_)
-        | PeerMessage::Admin(_)
-        | PeerMessage::Persisted { .. }
-        | PeerMessage::LogDeleted { .. }
-        | PeerMessage::SplitChecked(_)
-        | PeerMessage::SplitIds { .. }
-        | PeerMessage::RegionKnown(_)
-        | PeerMessage::SplitOff { .. }
-        | PeerMessage::SnapshotGenerated { .. }
-        | PeerMessage::SnapshotRestored { .. }
-        | PeerMessage::SnapshotStatus { .. }
-        | PeerMessage::Unreachable { .. } => unreachable!("the core handles its own messages"),
+/// A write has arrived.
+pub(crate) fn before_write<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) {
+    peer.wake();
+    if peer.is_serving() {
+        peer.note_client_request(effects);
     }
-    Ok(())
 }
 
 /// A message from another store is addressed to this peer.

@@ -1,24 +1,12 @@
 //! Hooks in a peer's tick, and at the end of its round.
 
-use std::sync::Arc;
-
 use storage::Engine;
 
 use crate::{
-    batch::{PeerMailbox, Router},
-    error::Result,
-    message::{ApplyWork, PersistTask},
+    batch::Router,
+    ext::recovery,
     peer::{Effects, Peer},
 };
-
-/// A tick has arrived.
-pub(crate) fn intercept_tick<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) -> bool {
-    let is_asleep = peer.is_asleep();
-    if is_asleep {
-        peer.tick_hibernated(effects);
-    }
-    is_asleep
-}
 
 /// Whether Raft's clock advances.
 pub(crate) fn may_tick_raft<E: Engine>(peer: &Peer<E>) -> bool {
@@ -45,7 +33,7 @@ pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
             peer.resume_memory_locks();
         }
         TickStep::JointChecked => {
-            peer.remove_gone();
+            recovery::remove_lost_member(peer);
             peer.tick_merge();
             peer.track_silent_followers();
         }
@@ -73,36 +61,11 @@ pub(crate) fn before_heartbeat<E: Engine>(peer: &mut Peer<E>) {
     peer.traffic.scan(peer.context.meta.ext.read_load.collect(peer.region.id));
 }
 
-/// The round's messages are handled. This hook may stop the peer.
-pub(crate) fn before_proposals<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) -> Result<()> {
-    peer.continue_merge(effects)
-}
-
 /// The round's proposals are in the log, and have not left the peer.
 pub(crate) fn before_ready<E: Engine>(peer: &mut Peer<E>) {
     peer.pace_followers();
     peer.end_lease_before_a_change();
     peer.retry_forwarded_reads();
-}
-
-/// Whether a snapshot that Raft may have requested in this round can be generated now.
-pub(crate) fn may_request_snapshot<E: Engine>(peer: &mut Peer<E>) -> bool {
-    peer.charge_snapshots()
-}
-
-/// The index after which a periodic log compaction must keep the entries.
-pub(crate) fn log_needed_after<E: Engine>(peer: &Peer<E>) -> u64 {
-    peer.needed_by_catch_up().unwrap_or(u64::MAX)
-}
-
-/// Whether the next `Ready` may have committed entries.
-pub(crate) fn may_apply<E: Engine>(peer: &mut Peer<E>) -> bool {
-    peer.take_apply_turn()
-}
-
-/// A `Ready` has resulted in these tasks.
-pub(crate) fn on_ready<E: Engine>(peer: &mut Peer<E>, persist: &[PersistTask], apply: &[ApplyWork]) {
-    peer.charge_tasks(persist, apply);
 }
 
 /// The round's `Ready`s are handled.
@@ -113,17 +76,7 @@ pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
     peer.record_milestones();
 }
 
-/// The poller is about to dispatch the round's effects.
-pub(crate) fn before_effects<E: Engine>(peer: &Peer<E>, router: &Router<E>, mailbox: &Arc<PeerMailbox<E>>) {
-    router.set_asleep(peer.region_id(), mailbox, peer.is_asleep());
-}
-
-/// Whether an apply worker may delay these tasks.
-pub(crate) fn can_apply_wait(tasks: &[crate::message::ApplyWork]) -> bool {
-    tasks.iter().all(crate::ext::lazy_apply::can_wait)
-}
-
-/// The poller has dispatched the round's effects, about which [`can_apply_wait`] was asked.
+/// The poller has dispatched the round's effects. `can_apply_wait` says whether an apply worker may delay them.
 pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>, can_apply_wait: bool) {
     if let Some(command) = peer.take_command_for_target() {
         router.admin(*command);

@@ -72,34 +72,6 @@ impl LeaseHolder {
 }
 
 impl<E: Engine> Peer<E> {
-    /// A quorum has confirmed a request sent at this time, and all that was committed by then is applied.
-    pub(crate) fn extend_lease(&mut self, started: u64) {
-        let Some(until) = self.lease_end(started) else { return };
-        if self.ext.lease.is_revoked || !self.is_leader() || !self.proposals.changes.is_empty() || self.is_frozen() {
-            return;
-        }
-        if let Some(lease) = &self.ext.lease.lease {
-            return lease.extend(until);
-        }
-        let lease = Arc::new(Lease::new(self.region.clone(), self.peer, self.leadership.term, until));
-        self.context.leases.open(lease.clone());
-        self.ext.lease.lease = Some(lease);
-    }
-
-    /// Writes were proposed, the first of them after this time. One at a time is followed.
-    pub(in crate::ext) fn track_write(&mut self, started: u64) {
-        if self.ext.lease.write.is_none() {
-            self.ext.lease.write = Some((self.node.raft.last_index(), started));
-        }
-    }
-
-    /// Everything up to this index is applied.
-    pub(in crate::ext) fn extend_lease_by_writes(&mut self, applied: u64) {
-        if let Some((_, started)) = self.ext.lease.write.take_if(|(index, _)| *index <= applied) {
-            self.extend_lease(started);
-        }
-    }
-
     /// Called before anything of a round leaves the peer.
     pub(in crate::ext) fn end_lease_before_a_change(&mut self) {
         if !self.proposals.changes.is_empty() {
@@ -113,5 +85,34 @@ impl<E: Engine> Peer<E> {
         if self.context.leases.runs_out(lease) && lease.take_use() {
             self.reads.force_round();
         }
+    }
+}
+
+/// Extends the lease: a quorum has confirmed a request sent at `started`, and all that was committed by then is
+/// applied.
+pub(crate) fn extend<E: Engine>(peer: &mut Peer<E>, started: u64) {
+    let Some(until) = peer.lease_end(started) else { return };
+    if peer.ext.lease.is_revoked || !peer.is_leader() || !peer.proposals.changes.is_empty() || peer.is_frozen() {
+        return;
+    }
+    if let Some(lease) = &peer.ext.lease.lease {
+        return lease.extend(until);
+    }
+    let lease = Arc::new(Lease::new(peer.region.clone(), peer.peer, peer.leadership.term, until));
+    peer.context.leases.open(lease.clone());
+    peer.ext.lease.lease = Some(lease);
+}
+
+/// Remembers that writes were proposed after `started`, so that their commit extends the lease. Tracks one at a time.
+pub(crate) fn track_write<E: Engine>(peer: &mut Peer<E>, started: u64) {
+    if peer.ext.lease.write.is_none() {
+        peer.ext.lease.write = Some((peer.node.raft.last_index(), started));
+    }
+}
+
+/// Extends the lease if the tracked write is applied. Nothing may have been proposed since the events up to `applied`.
+pub(crate) fn extend_by_writes<E: Engine>(peer: &mut Peer<E>, applied: u64) {
+    if let Some((_, started)) = peer.ext.lease.write.take_if(|(index, _)| *index <= applied) {
+        extend(peer, started);
     }
 }

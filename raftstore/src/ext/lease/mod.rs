@@ -26,6 +26,8 @@
 pub(super) mod grants;
 pub(super) mod holder;
 
+pub(crate) use holder::{extend, extend_by_writes, track_write};
+
 use std::{
     sync::{
         Arc, OnceLock,

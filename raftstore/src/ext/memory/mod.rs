@@ -137,13 +137,19 @@ impl<S> Payload for PeerMessage<S> {
     fn payload_bytes(&self) -> u64 {
         match self {
             Self::Raft(message) => message.payload_bytes(),
+            #[cfg(not(without_compat))]
             Self::Write(command) => command.write.size_bytes() as u64,
             _ => 0,
         }
     }
 
     fn is_from_client(&self) -> bool {
-        matches!(self, Self::Write(_) | Self::Read(_) | Self::ReplicaRead { .. })
+        match self {
+            #[cfg(not(without_compat))]
+            Self::Write(_) => true,
+            Self::Read(_) | Self::ReplicaRead { .. } => true,
+            _ => false,
+        }
     }
 }
 
@@ -151,7 +157,7 @@ impl<M: Payload> Payload for Mail<M> {
     fn payload_bytes(&self) -> u64 {
         match self {
             Self::Message(message) => message.payload_bytes(),
-            Self::ConditionalWrite(write) => write.bytes as u64,
+            Self::Write(write) => write.bytes as u64,
             Self::Applied(_) | Self::Lookup(_) => 0,
         }
     }
@@ -159,7 +165,7 @@ impl<M: Payload> Payload for Mail<M> {
     fn is_from_client(&self) -> bool {
         match self {
             Self::Message(message) => message.is_from_client(),
-            Self::ConditionalWrite(_) => true,
+            Self::Write(_) => true,
             Self::Applied(_) | Self::Lookup(_) => false,
         }
     }
@@ -208,12 +214,6 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// Records that an apply worker has written or discarded entries.
-    pub(crate) fn release_applied(&self, bytes: u64) {
-        self.meta().ext.memory.applying.release(bytes);
-        self.wake_apply_waiter();
-    }
-
     /// Schedules the oldest waiter if it may apply. Its round then wakes the next.
     pub(super) fn wake_apply_waiter(&self) {
         let quotas = &self.meta().ext.memory;
@@ -227,43 +227,6 @@ impl<E: Engine> Peer<E> {
     /// Whether there is memory for new entries. They stay charged until they are durable.
     pub(super) fn reserve_unpersisted(&mut self, bytes: u64) -> bool {
         self.ext.memory.unpersisted.try_add(&self.context.meta.ext.memory.unpersisted, bytes, Priority::Cluster)
-    }
-
-    pub(super) fn reserve_write(&mut self, bytes: usize) -> Result<(), Refusal> {
-        let (quotas, account) = (&self.context.meta.ext.memory, &mut self.ext.memory);
-        let priority = Priority::of_write(bytes as u64);
-        if quotas.unpersisted.admits_as(priority, account.writing.bytes)
-            && account.unproposed.try_add(&quotas.unproposed, bytes as u64, priority)
-        {
-            return Ok(());
-        }
-        let reason =
-            "too many writes wait for the store's disk or for quorums; retry later, or run `tinykv-ctl health`";
-        Err(Refusal::ServerIsBusy { reason: reason.into() })
-    }
-
-    /// Whether the next `Ready` may have committed entries. If not, a peer that has some waits for its turn.
-    pub(super) fn take_apply_turn(&mut self) -> bool {
-        let (quotas, raft) = (&self.context.meta.ext.memory, &self.node.raft);
-        // The second half of the quota is reserved for the oldest waiter, so that none starves.
-        let has_turn = quotas.applying.admits(quotas.applying.used())
-            || quotas.applying.admits(0) && quotas.oldest_waiter().is_none_or(|id| id == self.region.id);
-        let ticket = &mut self.ext.memory.ticket;
-        if has_turn || raft.applying() >= raft.committed().min(raft.persisted()) {
-            *ticket = None;
-        } else if ticket.is_none() {
-            quotas.waiters().push_back(Arc::downgrade(ticket.insert(Arc::new(self.region.id))));
-        }
-        has_turn
-    }
-
-    pub(super) fn charge_tasks(&mut self, persist: &[PersistTask], apply: &[ApplyWork]) {
-        for task in persist {
-            let (Some(last), bytes) = (task.entries.last(), task.entries.payload_bytes()) else { continue };
-            self.ext.memory.writing.push(task.ready, bytes);
-            self.ext.memory.unstable.push(last.index, bytes);
-        }
-        apply.iter().for_each(|work| self.context.meta.ext.memory.applying.add(work.payload_bytes()));
     }
 
     /// Updates the charges at the end of a round, and evicts the durable entries if they exceed the peer's share.
@@ -295,4 +258,48 @@ impl<E: Engine> Peer<E> {
             self.node.mut_store().cache.evict_to(persisted);
         }
     }
+}
+
+/// Reserves memory for a write until it is proposed, or rejects it if the store's quotas are exhausted.
+pub(crate) fn reserve_write<E: Engine>(peer: &mut Peer<E>, bytes: usize) -> Result<(), Refusal> {
+    let (quotas, account) = (&peer.context.meta.ext.memory, &mut peer.ext.memory);
+    let priority = Priority::of_write(bytes as u64);
+    if quotas.unpersisted.admits_as(priority, account.writing.bytes)
+        && account.unproposed.try_add(&quotas.unproposed, bytes as u64, priority)
+    {
+        return Ok(());
+    }
+    let reason = "too many writes wait for the store's disk or for quorums; retry later, or run `tinykv-ctl health`";
+    Err(Refusal::ServerIsBusy { reason: reason.into() })
+}
+
+/// Whether the next `Ready` may have committed entries. If not, a peer that has some waits for its turn.
+pub(crate) fn take_apply_turn<E: Engine>(peer: &mut Peer<E>) -> bool {
+    let (quotas, raft) = (&peer.context.meta.ext.memory, &peer.node.raft);
+    // The second half of the quota is reserved for the oldest waiter, so that none starves.
+    let has_turn = quotas.applying.admits(quotas.applying.used())
+        || quotas.applying.admits(0) && quotas.oldest_waiter().is_none_or(|id| id == peer.region.id);
+    let ticket = &mut peer.ext.memory.ticket;
+    if has_turn || raft.applying() >= raft.committed().min(raft.persisted()) {
+        *ticket = None;
+    } else if ticket.is_none() {
+        quotas.waiters().push_back(Arc::downgrade(ticket.insert(Arc::new(peer.region.id))));
+    }
+    has_turn
+}
+
+/// Charges the tasks of a `Ready` to the store's quotas.
+pub(crate) fn charge_tasks<E: Engine>(peer: &mut Peer<E>, persist: &[PersistTask], apply: &[ApplyWork]) {
+    for task in persist {
+        let (Some(last), bytes) = (task.entries.last(), task.entries.payload_bytes()) else { continue };
+        peer.ext.memory.writing.push(task.ready, bytes);
+        peer.ext.memory.unstable.push(last.index, bytes);
+    }
+    apply.iter().for_each(|work| peer.context.meta.ext.memory.applying.add(work.payload_bytes()));
+}
+
+/// Records that an apply worker has written or discarded entries.
+pub(crate) fn release_applied<E: Engine>(router: &Router<E>, bytes: u64) {
+    router.meta().ext.memory.applying.release(bytes);
+    router.wake_apply_waiter();
 }

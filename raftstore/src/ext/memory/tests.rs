@@ -35,8 +35,8 @@ fn full_quotas_reject_bulk_writes_then_small_writes_then_appends() {
     for (added, takes_small, takes_append) in [(LIMIT, true, true), (LIMIT / 8, false, true), (LIMIT / 8, false, false)]
     {
         [&quotas.mailboxes, &quotas.unproposed, &quotas.unpersisted].iter().for_each(|quota| quota.add(added));
-        assert!(peer.reserve_write(SMALL_WRITE as usize + 1).is_err());
-        assert_eq!((peer.reserve_write(100).is_ok(), peer.reserve_unpersisted(100)), (takes_small, takes_append));
+        assert!(reserve_write(&mut peer, SMALL_WRITE as usize + 1).is_err());
+        assert_eq!((reserve_write(&mut peer, 100).is_ok(), peer.reserve_unpersisted(100)), (takes_small, takes_append));
         write(&store, &responses);
         assert_eq!(store.delivered().len(), usize::from(takes_small));
         store.router.raft_message(append.clone());

@@ -19,7 +19,7 @@ use crate::{
     apply::{ApplyRegion, ApplyWorker},
     error::{Error, Result},
     event::{ChangeCause, EventKind, RegionChange, RegionEvent},
-    ext::{ExtensionCause, merge},
+    ext::{ExtensionCause, merge, sessions},
     keys,
     message::ApplyReport,
     peer::PeerContext,
@@ -48,7 +48,7 @@ impl<E: Engine> ApplyWorker<E> {
             }
             Step::Commit(source, prepared_at) => {
                 let frozen = self.frozen_source(after.id, source, prepared_at)?;
-                self.absorb_sessions(region, source.id)?;
+                sessions::absorb(self, region, source.id)?;
                 merge::put_absorbed(&mut self.batch, frozen, self.store_id);
                 put_region(&mut self.batch, &after, PeerState::Normal);
                 region.split_off.clear();
@@ -83,36 +83,6 @@ impl<E: Engine> ApplyWorker<E> {
             reason: format!("the store no longer has the data of region {}, which merges into this one", source.id),
         })
     }
-
-    /// Whether a region is the frozen source of a merge.
-    pub(in crate::ext) fn is_frozen(&self, region_id: u64) -> Result<bool> {
-        Ok(match self.regions.get(&region_id) {
-            Some(region) => region.ext.prepared_at.is_some(),
-            None => region_state(&self.kv, region_id)?.is_some_and(|record| record.merge_state.is_some()),
-        })
-    }
-
-    /// Destroys a region's peer if it is the source of a merge. Returns false for any other.
-    pub(in crate::ext) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
-        let Some(record) = region_state(&self.kv, region_id)? else { return Ok(false) };
-        match record.state() {
-            PeerState::Tombstone if merge::is_absorbed(&record) => {
-                self.regions.remove(&region_id);
-                self.batch.delete(Cf::Raft, keys::apply_state(region_id));
-                self.flush()?;
-                let events = vec![RegionEvent { region_id, index: 0, term: 0, kind: EventKind::Removed }];
-                self.destroyed.push((region_id, ApplyReport { index: 0, events, growth: Growth::default() }));
-            }
-            PeerState::Merging => {
-                let frozen = self.take_region(region_id)?.expect("invariant: only a tombstone cannot be loaded");
-                self.destroy_loaded(frozen, (0, 0))?;
-            }
-            PeerState::Normal | PeerState::Applying | PeerState::Unavailable | PeerState::Tombstone => {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
 }
 
 /// Finishes the destruction of a region that its target had absorbed before a crash.
@@ -124,4 +94,34 @@ pub(crate) fn delete_apply_state<E: Engine>(context: &PeerContext<E>, region_id:
         kv.write(batch, Durability::Buffered)?;
     }
     Ok(())
+}
+
+/// Whether a region is the frozen source of a merge.
+pub(crate) fn is_frozen<E: Engine>(worker: &ApplyWorker<E>, region_id: u64) -> Result<bool> {
+    Ok(match worker.regions.get(&region_id) {
+        Some(region) => region.ext.prepared_at.is_some(),
+        None => region_state(&worker.kv, region_id)?.is_some_and(|record| record.merge_state.is_some()),
+    })
+}
+
+/// Destroys a region's peer if it is the source of a merge. Returns false for any other.
+pub(crate) fn destroy_source<E: Engine>(worker: &mut ApplyWorker<E>, region_id: u64) -> Result<bool> {
+    let Some(record) = region_state(&worker.kv, region_id)? else { return Ok(false) };
+    match record.state() {
+        PeerState::Tombstone if merge::is_absorbed(&record) => {
+            worker.regions.remove(&region_id);
+            worker.batch.delete(Cf::Raft, keys::apply_state(region_id));
+            worker.flush()?;
+            let events = vec![RegionEvent { region_id, index: 0, term: 0, kind: EventKind::Removed }];
+            worker.destroyed.push((region_id, ApplyReport { index: 0, events, growth: Growth::default() }));
+        }
+        PeerState::Merging => {
+            let frozen = worker.take_region(region_id)?.expect("invariant: only a tombstone cannot be loaded");
+            worker.destroy_loaded(frozen, (0, 0))?;
+        }
+        PeerState::Normal | PeerState::Applying | PeerState::Unavailable | PeerState::Tombstone => {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

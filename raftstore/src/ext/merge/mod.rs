@@ -13,6 +13,10 @@ mod meta;
 pub(super) mod source;
 mod target;
 
+pub(crate) use apply::{destroy_source, is_frozen};
+pub(crate) use source::{advance, check_not_frozen, freeze, note_generated_snapshot};
+pub(crate) use target::{release_sources, reserve_sources};
+
 use prost::Message;
 use proto::{
     extpb::ExtraMessageTypeExt,

@@ -16,6 +16,7 @@
 use std::collections::BTreeSet;
 
 use proto::{
+    eraftpb::Snapshot,
     metapb::{self, Region},
     raft_cmdpb::AdminRequest,
     raft_serverpb::{ExtraMessage, ExtraMessageType, MergeState, PeerState, RaftMessage, RegionLocalState},
@@ -36,6 +37,7 @@ use crate::{
     records::{region_in, region_state},
     refusal::Refusal,
     region::{has_quorum_without, peer_on_store},
+    snapshot::SnapshotId,
 };
 
 /// Like [`FROZEN`], from a replica that votes for a rollback. With the index 0, it asks the target to give up.
@@ -131,7 +133,7 @@ impl<E: Engine> Peer<E> {
         if change.cause == ChangeCause::Extension(ExtensionCause::PrepareMerge) {
             let record = region_state(&self.context.engines.kv, self.region.id)?;
             let state = record.and_then(|record| record.merge_state).filter(|state| state.commit == event.index);
-            self.freeze(state.unwrap_or(MergeState { commit: event.index, ..Default::default() }));
+            freeze(self, state.unwrap_or(MergeState { commit: event.index, ..Default::default() }));
         } else if matches!(
             change.cause,
             ChangeCause::Extension(ExtensionCause::RollbackMerge) | ChangeCause::Snapshot(_)
@@ -141,15 +143,6 @@ impl<E: Engine> Peer<E> {
             self.context.meta.lock().set_merge_target(self.region.id, None);
         }
         Ok(())
-    }
-
-    /// Stops serving. The region's record must be durably frozen.
-    pub(in crate::ext) fn freeze(&mut self, MergeState { target, commit: prepared_at, .. }: MergeState) {
-        let target_id = target.as_ref().map(|target| target.id);
-        info!(self.logger, "frozen for a merge"; "target" => target_id, "index" => prepared_at);
-        self.context.meta.lock().set_merge_target(self.region.id, target_id);
-        let (since, confirmed, votes) = (self.ticks.now(), BTreeSet::from([self.peer.id]), BTreeSet::new());
-        self.ext.merges.frozen = Some(Box::new(Frozen { prepared_at, target, since, confirmed, votes, is_due: true }));
     }
 
     /// Handles a message about a merge, and ignores others.
@@ -174,55 +167,6 @@ impl<E: Engine> Peer<E> {
         if let Some(frozen) = &mut self.ext.merges.frozen {
             frozen.is_due |= self.ticks.now().is_multiple_of(self.context.config.heartbeat_ticks as u64);
         }
-    }
-
-    /// Takes the next step, if one is due.
-    pub(in crate::ext) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
-        let Some(frozen) = self.ext.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
-        frozen.is_due = false;
-        let (prepared_at, Some(target)) = (frozen.prepared_at, frozen.target.clone()) else { return Ok(()) };
-        // One snapshot, because a commit changes both records.
-        let kv = self.context.engines.kv.snapshot();
-        let own = region_state(&kv, self.region.id)?.unwrap_or_default();
-        // Until the target has replaced this region in the map, its removal would open a gap there.
-        if merge::is_absorbed(&own) && self.context.meta.lock().region(self.region.id).is_none() {
-            self.start_destroy("its region was merged", effects);
-        }
-        if own.state() != PeerState::Merging {
-            return Ok(());
-        }
-        let here = match TargetHere::of(region_state(&kv, target.id)?, &target, self.context.store_id) {
-            // The target may have lost all its replicas. This store has never confirmed, so there was no commit.
-            TargetHere::Missing if self.has_lost_majority_since(prepared_at) => TargetHere::MovedOn,
-            here => here,
-        };
-        let wants_rollback = here == TargetHere::MovedOn;
-        if here != TargetHere::Missing {
-            let kind = if wants_rollback { WANTS_ROLLBACK } else { FROZEN };
-            effects.messages.extend(self.to_other_stores(&self.region, kind, prepared_at));
-        }
-
-        let frozen = self.ext.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
-        frozen.votes.extend(wants_rollback.then_some(self.peer.id));
-        let timeout = PATIENCE * self.context.config.election_ticks.max(self.node.quorum_latency()) as u64;
-        let is_late = self.ticks.now() >= frozen.since + timeout;
-        // A store that votes may lack the target, which could then still commit the merge.
-        let is_confirmed = frozen.confirmed.len() == self.region.peers.len() && frozen.votes.is_empty();
-        let tracker = self.node.raft.tracker();
-        let has_quorum = match tracker.needs_all() {
-            true => tracker.voters().ids().all(|id| frozen.votes.contains(&id)),
-            false => tracker.voters().vote_result(|id| Some(frozen.votes.contains(&id))) == VoteResult::Won,
-        };
-        if has_quorum && self.is_leader() {
-            self.propose_admin(merge::rollback(prepared_at), Waiting::Nobody);
-        } else if is_late && !wants_rollback {
-            // The target's leader may be on a store whose source has never frozen.
-            effects.messages.extend(self.to_other_stores(&target, WANTS_ROLLBACK, 0));
-            self.ask_target(&target, merge::rollback(0));
-        } else if is_confirmed && here == TargetHere::Waiting {
-            self.ask_target(&target, merge::commit((*self.region).clone(), prepared_at));
-        }
-        Ok(())
     }
 
     /// A survivor that has only voted for another learns of the loss from the term.
@@ -314,4 +258,77 @@ impl TargetHere {
             _ => Self::Missing,
         }
     }
+}
+
+/// Rejects a read or a write while the region is the frozen source of a merge.
+pub(crate) fn check_not_frozen<E: Engine>(peer: &Peer<E>) -> Result<(), Refusal> {
+    if peer.is_frozen() {
+        // This error makes every client look the key up again.
+        return Err(Refusal::RegionNotFound { region_id: peer.region.id });
+    }
+    Ok(())
+}
+
+/// Takes the next step of a frozen source, if one is due. It may stop the peer.
+pub(crate) fn advance<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) -> Result<()> {
+    let Some(frozen) = peer.ext.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
+    frozen.is_due = false;
+    let (prepared_at, Some(target)) = (frozen.prepared_at, frozen.target.clone()) else { return Ok(()) };
+    // One snapshot, because a commit changes both records.
+    let kv = peer.context.engines.kv.snapshot();
+    let own = region_state(&kv, peer.region.id)?.unwrap_or_default();
+    // Until the target has replaced this region in the map, its removal would open a gap there.
+    if merge::is_absorbed(&own) && peer.context.meta.lock().region(peer.region.id).is_none() {
+        peer.start_destroy("its region was merged", effects);
+    }
+    if own.state() != PeerState::Merging {
+        return Ok(());
+    }
+    let here = match TargetHere::of(region_state(&kv, target.id)?, &target, peer.context.store_id) {
+        // The target may have lost all its replicas. This store has never confirmed, so there was no commit.
+        TargetHere::Missing if peer.has_lost_majority_since(prepared_at) => TargetHere::MovedOn,
+        here => here,
+    };
+    let wants_rollback = here == TargetHere::MovedOn;
+    if here != TargetHere::Missing {
+        let kind = if wants_rollback { WANTS_ROLLBACK } else { FROZEN };
+        effects.messages.extend(peer.to_other_stores(&peer.region, kind, prepared_at));
+    }
+
+    let frozen = peer.ext.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
+    frozen.votes.extend(wants_rollback.then_some(peer.peer.id));
+    let timeout = PATIENCE * peer.context.config.election_ticks.max(peer.node.quorum_latency()) as u64;
+    let is_late = peer.ticks.now() >= frozen.since + timeout;
+    // A store that votes may lack the target, which could then still commit the merge.
+    let is_confirmed = frozen.confirmed.len() == peer.region.peers.len() && frozen.votes.is_empty();
+    let tracker = peer.node.raft.tracker();
+    let has_quorum = match tracker.needs_all() {
+        true => tracker.voters().ids().all(|id| frozen.votes.contains(&id)),
+        false => tracker.voters().vote_result(|id| Some(frozen.votes.contains(&id))) == VoteResult::Won,
+    };
+    if has_quorum && peer.is_leader() {
+        peer.propose_admin(merge::rollback(prepared_at), Waiting::Nobody);
+    } else if is_late && !wants_rollback {
+        // The target's leader may be on a store whose source has never frozen.
+        effects.messages.extend(peer.to_other_stores(&target, WANTS_ROLLBACK, 0));
+        peer.ask_target(&target, merge::rollback(0));
+    } else if is_confirmed && here == TargetHere::Waiting {
+        peer.ask_target(&target, merge::commit((*peer.region).clone(), prepared_at));
+    }
+    Ok(())
+}
+
+/// Records the index of a generated snapshot, which a later merge must take into account.
+pub(crate) fn note_generated_snapshot<E: Engine>(peer: &mut Peer<E>, snapshot: Option<&Snapshot>) {
+    let index = snapshot.map_or(0, |snapshot| SnapshotId::of(peer.region.id, snapshot).index);
+    peer.ext.merges.last_snapshot = peer.ext.merges.last_snapshot.max(index);
+}
+
+/// Stops serving. The region's record must be durably frozen.
+pub(crate) fn freeze<E: Engine>(peer: &mut Peer<E>, MergeState { target, commit: prepared_at, .. }: MergeState) {
+    let target_id = target.as_ref().map(|target| target.id);
+    info!(peer.logger, "frozen for a merge"; "target" => target_id, "index" => prepared_at);
+    peer.context.meta.lock().set_merge_target(peer.region.id, target_id);
+    let (since, confirmed, votes) = (peer.ticks.now(), BTreeSet::from([peer.peer.id]), BTreeSet::new());
+    peer.ext.merges.frozen = Some(Box::new(Frozen { prepared_at, target, since, confirmed, votes, is_due: true }));
 }

@@ -16,7 +16,14 @@ use proto::{
 };
 use storage::{Cf, Engine, WriteBatch};
 
-use crate::{ext::merge, peer::Peer, records::region_state, region::peer_on_store, snapshot::decode_data};
+use crate::{
+    ext::{merge, state::Extensions},
+    meta::StoreMeta,
+    peer::Peer,
+    records::region_state,
+    region::peer_on_store,
+    snapshot::decode_data,
+};
 
 impl<E: Engine> Peer<E> {
     fn is_awaited(&self) -> bool {
@@ -27,26 +34,6 @@ impl<E: Engine> Peer<E> {
     pub(in crate::ext) fn must_stay_for_merge(&self) -> bool {
         let is_behind = self.applied_index() < self.node.raft.committed() && self.snapshots.restoring.is_none();
         !self.ext.merges.absorbed.is_empty() || (is_behind && self.is_awaited())
-    }
-
-    /// Reserves the ranges of the frozen sources that a snapshot covers. Returns false if it has to be rejected.
-    pub(in crate::ext) fn reserve_over_sources(&mut self, snapshot: &Snapshot) -> bool {
-        if !self.is_awaited() {
-            return true;
-        }
-        let Ok((region, _)) = decode_data(snapshot) else { return false };
-        if self.node.raft.applying() < self.node.raft.committed() {
-            return false;
-        }
-        let overlapped: Vec<u64> =
-            self.context.meta.lock().overlapping(&region.start_key, &region.end_key).map(|other| other.id).collect();
-        let records = overlapped.into_iter().filter_map(|id| region_state(&self.context.engines.kv, id).ok()?);
-        let sources: Vec<_> = records.filter(|record| self.was_absorbed(record, &region)).collect();
-        let ids: Vec<u64> = sources.iter().filter_map(|record| Some(record.region.as_ref()?.id)).collect();
-        if !ids.is_empty() && self.context.meta.lock().reserve_over(Arc::new(region), &ids) {
-            self.ext.merges.absorbed = sources;
-        }
-        true
     }
 
     /// Whether an overlapped region was merged into this one before the snapshot of `region`. Each merge since this
@@ -73,4 +60,30 @@ impl<E: Engine> Peer<E> {
             }
         }
     }
+}
+
+/// Reserves the ranges of the frozen sources that a snapshot covers. Returns false if it has to be rejected.
+pub(crate) fn reserve_sources<E: Engine>(peer: &mut Peer<E>, snapshot: &Snapshot) -> bool {
+    if !peer.is_awaited() {
+        return true;
+    }
+    let Ok((region, _)) = decode_data(snapshot) else { return false };
+    if peer.node.raft.applying() < peer.node.raft.committed() {
+        return false;
+    }
+    let overlapped: Vec<u64> =
+        peer.context.meta.lock().overlapping(&region.start_key, &region.end_key).map(|other| other.id).collect();
+    let records = overlapped.into_iter().filter_map(|id| region_state(&peer.context.engines.kv, id).ok()?);
+    let sources: Vec<_> = records.filter(|record| peer.was_absorbed(record, &region)).collect();
+    let ids: Vec<u64> = sources.iter().filter_map(|record| Some(record.region.as_ref()?.id)).collect();
+    if !ids.is_empty() && peer.context.meta.lock().reserve_over(Arc::new(region), &ids) {
+        peer.ext.merges.absorbed = sources;
+    }
+    true
+}
+
+/// Undoes [`reserve_sources`], under the lock that has released the rejected snapshot's range.
+pub(crate) fn release_sources(ext: &mut Extensions, meta: &mut StoreMeta) {
+    let sources = std::mem::take(&mut ext.merges.absorbed).into_iter().filter_map(|record| record.region);
+    sources.for_each(|source| meta.put_back(source.id));
 }

@@ -18,26 +18,19 @@ use proto::eraftpb::{Message, MessageType};
 use slog::{error, info};
 use storage::Engine;
 
-use crate::{batch::Router, message::PeerMessage, meta::StoreMeta, peer::Peer, store::StoreMachine};
+use crate::{
+    batch::Router,
+    error::{Error, Result},
+    message::PeerMessage,
+    meta::StoreMeta,
+    peer::Peer,
+    store::StoreMachine,
+};
 
 /// Less than that of healthy members.
 pub(crate) const LOW_PRIORITY: i64 = -1;
 
 impl<E: Engine> Peer<E> {
-    /// A reader has found corrupted data of the peer `peer_id`; 0 stands for the current one.
-    pub(in crate::ext) fn on_corruption(&mut self, peer_id: u64, reason: &str) {
-        if self.ext.is_corrupted || !self.is_initialized() || (peer_id != 0 && peer_id != self.peer.id) {
-            return;
-        }
-        error!(self.logger, "replica is corrupted; it avoids leadership until it is replaced"; "error" => reason);
-        self.ext.is_corrupted = true;
-        self.context.metrics.replicas_damaged.inc();
-        self.context.meta.lock().put_damaged(self.region.id);
-        self.node.set_priority(LOW_PRIORITY);
-        self.splits.refuse(&self.not_leader());
-        self.continue_drain();
-    }
-
     /// A snapshot has replaced all data.
     pub(in crate::ext) fn clear_corruption(&mut self) {
         if std::mem::take(&mut self.ext.is_corrupted) {
@@ -58,7 +51,7 @@ impl<E: Engine> Peer<E> {
             "log ends at index {last}, but index {} was acknowledged: the disk has an older state",
             message.commit
         );
-        self.on_corruption(0, &what);
+        on_corruption(self, 0, &what);
         // Nothing here can be committed by that.
         message.commit = 0;
     }
@@ -120,4 +113,27 @@ impl StoreMachine {
         let (since, pause) = (self.ticks - self.ext.corrupted_since, (self.heartbeat_ticks / 10).max(1));
         !corrupted.is_empty() && since < self.heartbeat_ticks && since.is_multiple_of(pause)
     }
+}
+
+/// A reader has found corrupted data of the peer `peer_id`; 0 stands for the current one.
+pub(crate) fn on_corruption<E: Engine>(peer: &mut Peer<E>, peer_id: u64, reason: &str) {
+    if peer.ext.is_corrupted || !peer.is_initialized() || (peer_id != 0 && peer_id != peer.peer.id) {
+        return;
+    }
+    error!(peer.logger, "replica is corrupted; it avoids leadership until it is replaced"; "error" => reason);
+    peer.ext.is_corrupted = true;
+    peer.context.metrics.replicas_damaged.inc();
+    peer.context.meta.lock().put_damaged(peer.region.id);
+    peer.node.set_priority(LOW_PRIORITY);
+    peer.splits.refuse(&peer.not_leader());
+    peer.continue_drain();
+}
+
+/// Reports the corruption that a background scan has found in a replica. Returns any other error.
+pub(crate) fn on_scan_error<E: Engine>(router: &Router<E>, region_id: u64, error: Error) -> Result<()> {
+    match Error::from_data_of(region_id, error) {
+        Error::Damaged { reason, .. } => router.damaged(region_id, 0, reason),
+        other => return Err(other),
+    }
+    Ok(())
 }

@@ -16,8 +16,10 @@ use storage::Engine;
 
 use super::salvage::supersedes;
 use crate::{
+    error::Result,
+    ext::recovery::{quarantine, quarantine::gaps, salvage},
     meta::StoreMeta,
-    peer::{Peer, is_initial},
+    peer::{Peer, PeerContext, is_initial},
 };
 
 /// The regions of the replicas that hold their range, by id.
@@ -63,4 +65,13 @@ impl<E: Engine> Peer<E> {
         }
         holder.is_some()
     }
+}
+
+/// Finds what a recovery has left, after all `regions` are loaded and before the store serves: candidates for salvage,
+/// ranges to hold, and data outside every region.
+pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<Region>>) -> Result<()> {
+    salvage::load(context, &regions)?;
+    context.meta.lock().hold_ranges(&regions);
+    context.metrics.sets_aside.add(quarantine::names(&context.engines.kv)?.len() as u64);
+    quarantine::move_ranges(&context.engines.kv, &gaps(regions), &context.metrics, &context.logger)
 }

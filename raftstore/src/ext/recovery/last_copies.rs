@@ -22,7 +22,7 @@ use crate::{
     message::ApplyWork,
     peer::{Effects, Peer},
     records::region_state,
-    region::{common_range, has_quorum_without, peer_on_store},
+    region::{common_range, given_away, has_quorum_without, peer_on_store},
 };
 
 /// Whether the stores of a region's majority were removed, which needs an operator who accepts the loss.
@@ -56,19 +56,33 @@ impl<E: Engine> Peer<E> {
     }
 }
 
-impl<E: Engine> ApplyWorker<E> {
-    /// Quarantines the part of `ranges` that the region still has. A split may have been applied since the peer chose
-    /// them, and the removal deletes no keys that it has given away.
-    pub(in crate::ext) fn quarantine_last_copies(&mut self, region_id: u64, ranges: &[(Bytes, Bytes)]) -> Result<()> {
-        self.flush()?;
-        // A peer that has applied its removal meanwhile has no data left.
-        let record = region_state(&self.kv, region_id)?.filter(|record| record.state() != PeerState::Tombstone);
-        let Some(own) = record.and_then(|record| record.region) else { return Ok(()) };
-        let kept = ranges
-            .iter()
-            .cloned()
-            .map(|(start_key, end_key)| common_range(&own, &Region { start_key, end_key, ..Default::default() }));
-        let kept = Vec::from_iter(kept.filter(|(start, end)| end.is_empty() || start < end));
-        quarantine::copy_ranges(&self.kv, &kept, &self.metrics, &self.logger).map(drop)
+/// The parts of the old range that a restore must quarantine before it deletes them, because no other copy may be left.
+pub(crate) fn last_copies<E: Engine>(
+    peer: &Peer<E>,
+    old_range: Option<&(Bytes, Bytes)>,
+    region: &Region,
+) -> Vec<(Bytes, Bytes)> {
+    match old_range {
+        Some(old) if peer.node.has_lost_majority() => given_away(old, region),
+        _ => Vec::new(),
     }
+}
+
+/// Quarantines the part of `ranges` that the region still has. A split may have been applied since the peer chose
+/// them, and the removal deletes no keys that it has given away.
+pub(crate) fn quarantine_last_copies<E: Engine>(
+    worker: &mut ApplyWorker<E>,
+    region_id: u64,
+    ranges: &[(Bytes, Bytes)],
+) -> Result<()> {
+    worker.flush()?;
+    // A peer that has applied its removal meanwhile has no data left.
+    let record = region_state(&worker.kv, region_id)?.filter(|record| record.state() != PeerState::Tombstone);
+    let Some(own) = record.and_then(|record| record.region) else { return Ok(()) };
+    let kept = ranges
+        .iter()
+        .cloned()
+        .map(|(start_key, end_key)| common_range(&own, &Region { start_key, end_key, ..Default::default() }));
+    let kept = Vec::from_iter(kept.filter(|(start, end)| end.is_empty() || start < end));
+    quarantine::copy_ranges(&worker.kv, &kept, &worker.metrics, &worker.logger).map(drop)
 }

@@ -1,8 +1,14 @@
 //! The scheduler's response about a replica that has no peer, and its conversions from and to the released forms.
 
-use proto::metapb::Region;
+use std::sync::Arc;
 
-use crate::message::StoreMessage;
+use proto::metapb::Region;
+use storage::Engine;
+
+use crate::{
+    batch::Router, error::Result, ext::recovery::unavailable, message::StoreMessage, peer::PeerContext,
+    store::StoreMachine,
+};
 
 /// What the scheduler knows of a region whose replica on this store is unavailable.
 #[derive(Debug)]
@@ -35,5 +41,25 @@ impl From<Lookup> for StoreMessage {
                 region
             }
         })
+    }
+}
+
+/// Salvages, keeps or destroys an unavailable replica, according to the scheduler's response.
+pub(crate) fn on_lookup<E: Engine>(
+    store: &StoreMachine,
+    lookup: Lookup,
+    router: &Router<E>,
+    context: &Arc<PeerContext<E>>,
+) -> Result<()> {
+    let region_id = match &lookup {
+        Lookup::Known(region) | Lookup::MergedAway(region) => region.id,
+        Lookup::Unknown(region_id) => *region_id,
+    };
+    if store.take_turn(region_id, router, context)? {
+        return Ok(());
+    }
+    match lookup {
+        Lookup::Unknown(_) => store.ask_for_heirs(region_id, router, &context.engines.kv),
+        _ => unavailable::destroy_if_removed(region_id, &lookup, router, context),
     }
 }

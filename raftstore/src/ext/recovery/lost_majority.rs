@@ -36,6 +36,8 @@ use super::{losses_known, replica_query};
 use crate::{
     env::KnownRegion,
     ext::{keyspace, merge},
+    membership,
+    membership::changes_of,
     message::Waiting,
     peer::{Effects, Peer},
     region::{check_range, peer_on_store},
@@ -183,13 +185,6 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Updates the lost members for a conf change. It may add a peer on a lost store, or remove one that had no
-    /// replica.
-    pub(in crate::ext) fn count_lost_in(&mut self, region: &Region) {
-        self.ext.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
-        self.node.update_lost_members(&self.ext.losses.members(region));
-    }
-
     /// Gives the new regions of a split their parent's lost members, so that they need no query of their own.
     pub(in crate::ext) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
         if !self.node.raft.tracker().needs_all() {
@@ -207,37 +202,6 @@ impl<E: Engine> Peer<E> {
             }
         }
     }
-
-    /// Counts the members without a replica again, because the new leader will send them snapshots.
-    pub(in crate::ext) fn count_gone_again(&mut self) {
-        self.ext.losses.gone.clear();
-        self.node.update_lost_members(&self.ext.losses.members(&self.region));
-    }
-
-    /// After a majority loss, the leader removes a member that has no replica. Called like [`Peer::leave_joint`].
-    ///
-    /// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
-    pub(in crate::ext) fn remove_gone(&mut self) {
-        if !self.is_leader() || !self.node.has_lost_majority() || !self.proposals.changes.is_empty() {
-            return;
-        }
-        if let Some(newer) =
-            self.ext.losses.newer.as_ref().filter(|newer| version(newer) > version(&self.region)).cloned()
-        {
-            return self.supersede(&newer);
-        }
-        let Some(gone) = self.region.peers.iter().find(|member| self.ext.losses.gone.contains(&member.id)) else {
-            return;
-        };
-        // It may be the last voter.
-        let (change_type, peer) = match self.peer.role() {
-            PeerRole::Learner => (ConfChangeType::AddNode, self.peer),
-            _ => (ConfChangeType::RemoveNode, *gone),
-        };
-        let change_peer = Some(ChangePeerRequest { change_type: change_type as i32, peer: Some(peer) });
-        let cmd_type = AdminCmdType::ChangePeer as i32;
-        self.on_conf_change_request(AdminRequest { cmd_type, change_peer, ..Default::default() }, Waiting::Nobody);
-    }
 }
 
 impl Tombstone {
@@ -249,4 +213,49 @@ impl Tombstone {
         let pre_vote = Some(Message { msg_type, term, ..Default::default() });
         self.answer(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
     }
+}
+
+/// After a majority loss, the leader removes a member that has no replica. Called like [`Peer::leave_joint`].
+///
+/// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
+pub(crate) fn remove_lost_member<E: Engine>(peer: &mut Peer<E>) {
+    if !peer.is_leader() || !peer.node.has_lost_majority() || !peer.proposals.changes.is_empty() {
+        return;
+    }
+    if let Some(newer) = peer.ext.losses.newer.as_ref().filter(|newer| version(newer) > version(&peer.region)).cloned()
+    {
+        return peer.supersede(&newer);
+    }
+    let Some(gone) = peer.region.peers.iter().find(|member| peer.ext.losses.gone.contains(&member.id)) else {
+        return;
+    };
+    // It may be the last voter.
+    let (change_type, member) = match peer.peer.role() {
+        PeerRole::Learner => (ConfChangeType::AddNode, peer.peer),
+        _ => (ConfChangeType::RemoveNode, *gone),
+    };
+    let change_peer = Some(ChangePeerRequest { change_type: change_type as i32, peer: Some(member) });
+    let cmd_type = AdminCmdType::ChangePeer as i32;
+    peer.on_conf_change_request(AdminRequest { cmd_type, change_peer, ..Default::default() }, Waiting::Nobody);
+}
+
+/// Counts the members without a replica again, because the new leader will send them snapshots.
+pub(crate) fn recount_lost_members<E: Engine>(peer: &mut Peer<E>) {
+    peer.ext.losses.gone.clear();
+    peer.node.update_lost_members(&peer.ext.losses.members(&peer.region));
+}
+
+/// Updates the lost members for a conf change, before raft-core gets it. The change may add a peer on a lost store, or
+/// remove one that had no replica.
+pub(crate) fn update_lost_members<E: Engine>(peer: &mut Peer<E>, region: &Region) {
+    peer.ext.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
+    peer.node.update_lost_members(&peer.ext.losses.members(region));
+}
+
+/// Whether a conf change is proposed without the core's checks. After a majority loss, a learner may lead, and a commit
+/// needs every survivor anyway.
+pub(crate) fn exempts_conf_change<E: Engine>(peer: &Peer<E>, request: &AdminRequest) -> bool {
+    let next = || membership::region_after(&peer.region, changes_of(request)?).ok();
+    peer.node.raft.tracker().needs_all()
+        && next().is_some_and(|next| peer_on_store(&next, peer.context.store_id).is_some())
 }

@@ -10,12 +10,12 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use proto::{
     metapb::Region,
-    raft_serverpb::{PeerState, RegionLocalState},
+    raft_serverpb::{PeerState, RaftMessage, RegionLocalState},
 };
 use slog::info;
 use storage::{Cf, Durability, Engine, Modify, WriteBatch};
@@ -31,7 +31,7 @@ use crate::{
     peer::PeerContext,
     records::{clear_region, put_region, put_tombstone, region_state},
     region::peer_on_store,
-    store::StoreMachine,
+    store::{StoreMachine, Tombstone},
 };
 
 /// Whether a record without a peer belongs to an unavailable replica.
@@ -166,4 +166,31 @@ impl StoreMachine {
         self.scheduler.ask_region(&asked, callback);
         Ok(())
     }
+}
+
+/// A message may create a peer. Breaks with the response if it must not. May replace `record` by a tombstone.
+pub(crate) fn admit_new_peer<E: Engine>(
+    message: &RaftMessage,
+    record: &mut Option<RegionLocalState>,
+    context: &PeerContext<E>,
+    meta: &mut StoreMeta,
+) -> Result<ControlFlow<Option<RaftMessage>>> {
+    if let Some(old) = record.take_if(|record| is_unavailable(Some(record))) {
+        let to = message.to_peer.filter(|to| to.store_id == context.store_id).map_or(0, |to| to.id);
+        if !is_replaced_by(&old, context.store_id, to) {
+            if let Some(prompt) = meta.ext.salvage.prompt(message, context.store_id) {
+                return Ok(ControlFlow::Break(Some(prompt)));
+            }
+            context.metrics.messages_dropped.inc();
+            return Ok(ControlFlow::Break(None));
+        }
+        *record = destroy(old, context, meta)?;
+    }
+    let tombstone = record.as_ref().and_then(Tombstone::of_state);
+    if meta.is_for_held_range(message) {
+        context.metrics.messages_dropped.inc();
+        return Ok(ControlFlow::Break(tombstone.and_then(|it| it.answer(message))));
+    }
+    let response = tombstone.and_then(|it| it.answer_stale_check(message));
+    Ok(if response.is_some() { ControlFlow::Break(response) } else { ControlFlow::Continue(()) })
 }

@@ -18,24 +18,16 @@ mod apply;
 mod session;
 pub(super) mod table;
 
-use prost::Message;
-use proto::{
-    Extended,
-    extpb::{EntryWrite, EntryWrites, WriteId},
-    format,
-};
-use storage::{Engine, Features};
+pub(super) use apply::absorb;
+pub(crate) use apply::{copy_to_new_regions, record_applied, skip_applied, trim};
 
-use crate::{
-    command::{Write, WriteCallback},
-    entry,
-    message::{Proposal, Waiting},
-    peer::Peer,
-    refusal::Refusal,
-};
+use proto::{extpb::WriteId, format};
+use storage::Features;
+
+use crate::{command::Write, refusal::Refusal};
 
 /// Checks a write's id before the write is queued.
-pub(crate) fn check(features: &Features, id: &WriteId, write: &Write) -> storage::Result<()> {
+pub(crate) fn check_id(features: &Features, id: &WriteId, write: &Write) -> storage::Result<()> {
     // A store that has not reached the scheduler yet relies on the client, which has.
     if features.lacks_format(format::WRITE_SESSIONS) {
         return Err(storage::Error::server_is_busy(proto::session::DISABLED));
@@ -51,41 +43,6 @@ fn requests_of(write: &Write) -> usize {
     match write {
         Write::Changes(changes) => changes.len(),
         Write::CompareAndSwap(_) => 1,
-    }
-}
-
-/// The ids of the writes that share an entry.
-#[derive(Default)]
-pub(crate) struct WriteIds(EntryWrites);
-
-impl WriteIds {
-    /// Adds the next write, which has this many changes.
-    pub(crate) fn push(&mut self, id: Option<WriteId>, changes: usize) {
-        let mut write = EntryWrite::default();
-        (write.id, write.requests) = (id, changes as u32);
-        self.0.writes.push(write);
-    }
-}
-
-impl<E: Engine> Peer<E> {
-    /// Like [`propose`](Self::propose), and stores the ids in the entry if there are any.
-    pub(super) fn propose_with_ids(&mut self, write: Write, ids: WriteIds, callbacks: Vec<WriteCallback>) {
-        if ids.0.writes.iter().all(|write| write.id.is_none()) {
-            return self.propose(write, callbacks);
-        }
-        let data = Extended { base: entry::write_command(&self.region, write), extra: ids.0 }.encode_to_vec();
-        let (count, waiting) = (callbacks.len() as u64, Waiting::Writes(callbacks));
-        match self.node.propose(Default::default(), data.into()) {
-            Ok((index, term)) => {
-                self.context.metrics.writes_proposed.add(count);
-                self.context.metrics.entries_proposed.inc();
-                self.proposals.proposed.push_back(Proposal { index, term, waiting });
-            }
-            Err(error) => {
-                self.context.metrics.commands_refused.add(count);
-                waiting.refuse(self.proposal_error(&error));
-            }
-        }
     }
 }
 

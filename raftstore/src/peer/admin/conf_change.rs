@@ -21,7 +21,7 @@ use storage::Engine;
 
 use crate::{
     error::Result,
-    ext::hooks,
+    ext,
     membership::{changes_of, conf_state, is_joint, region_after},
     message::Waiting,
     peer::Peer,
@@ -33,7 +33,7 @@ impl<E: Engine> Peer<E> {
     /// Handles a conf change that has passed the checks common to all admin commands.
     pub(crate) fn on_conf_change_request(&mut self, request: AdminRequest, waiting: Waiting) {
         let checked =
-            if hooks::exempts_conf_change(self, &request) { Ok(()) } else { self.check_conf_change(&request) };
+            if ext::recovery::exempts_conf_change(self, &request) { Ok(()) } else { self.check_conf_change(&request) };
         match checked {
             Ok(()) => self.propose_admin(request, waiting),
             Err(refusal) => {
@@ -64,7 +64,7 @@ impl<E: Engine> Peer<E> {
     /// order, a peer that was not just tried, is being replicated to, is on the healthiest store, and has the longest
     /// log.
     pub(crate) fn best_successor(&self, next: &Region) -> Option<u64> {
-        hooks::successor_in(self, next)
+        ext::leadership::successor_in(self, next)
     }
 
     /// Makes a leader propose to leave a joint configuration. Called after entries are applied and on every tick, so a

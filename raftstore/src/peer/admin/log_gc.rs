@@ -13,6 +13,7 @@ use storage::Engine;
 use crate::{
     config::Config,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    ext,
     message::{LogGcTask, Task, Waiting},
     peer::{Effects, Peer},
 };
@@ -153,7 +154,7 @@ impl<E: Engine> Peer<E> {
             return None;
         }
         let needed_after = self.needed_after_snapshots();
-        let needed_after = needed_after.min(crate::ext::hooks::log_needed_after(self));
+        let needed_after = needed_after.min(ext::catch_up::log_needed_after(self).unwrap_or(u64::MAX));
         let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
         Some(LogBounds {
             first: self.node.store().truncated().index + 1,

@@ -16,7 +16,7 @@ use storage::Engine;
 use crate::{
     command::AdminCommand,
     epoch::EpochRule,
-    ext::hooks,
+    ext,
     membership::{changes_of, conf_state, region_after},
     message::Waiting,
     peer::Peer,
@@ -61,7 +61,7 @@ impl<E: Engine> Peer<E> {
     /// The region after a change, if this leader would propose the change now and the voters differ.
     fn region_to_probe(&self, request: &AdminRequest) -> Option<Region> {
         let will_be_rejected = self.proposals.changes.overtaking(EpochRule::of_admin(request)?).is_some();
-        if will_be_rejected || hooks::exempts_conf_change(self, request) {
+        if will_be_rejected || ext::recovery::exempts_conf_change(self, request) {
             return None;
         }
         let next = region_after(&self.region, changes_of(request)?).ok()?;

@@ -25,7 +25,7 @@ use crate::{
     epoch::EpochRule,
     error::Result,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
-    ext::hooks,
+    ext,
     message::{SplitCheckTask, SplitChecked, Task, Waiting},
     peer::{Effects, Peer},
     records::region_state,
@@ -160,7 +160,7 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn is_split_check_due(&self) -> bool {
         let (size, limits) = (&self.splits.size, &self.context.config.split);
         let has_grown = size.is_check_due(limits);
-        hooks::override_split_check_due(self, has_grown)
+        ext::exact_split::is_rescan_due(self, has_grown)
             .unwrap_or_else(|| has_grown || size.is_shrink_check_due(limits))
     }
 
@@ -170,7 +170,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let scan = self.splits.size.begin_scan();
-        hooks::before_split_check(self);
+        ext::exact_split::note_scan_start(self);
         let limits = self.context.config.split;
         effects.tasks.push(Task::SplitCheck(SplitCheckTask {
             region: self.region.clone(),
@@ -199,7 +199,7 @@ impl<E: Engine> Peer<E> {
         let keys: Vec<_> = request.requests.into_iter().map(|new| new.split_key).collect();
         let checked = match check_split_keys(&self.region, &keys) {
             Ok(()) => Ok(keys),
-            Err(refusal) => hooks::on_split_keys_rejected(self, keys, refusal),
+            Err(refusal) => ext::exact_split::check_requested_keys(self, keys, refusal),
         };
         match checked {
             Ok(keys) => self.request_ids(keys, Waiting::Admin(callback), effects),
@@ -223,7 +223,7 @@ impl<E: Engine> Peer<E> {
         // A scan that found split keys may have ended early, so its size is not reliable.
         let keys = if found.cuts.is_empty() {
             self.splits.size.end_scan(found.bytes, found.keys);
-            Err(hooks::on_no_split_key(self, &found))
+            Err(ext::exact_split::on_no_split_key(self, &found))
         } else {
             self.splits.size.abandon_scan();
             Ok(found.cuts)

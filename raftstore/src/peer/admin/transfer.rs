@@ -20,7 +20,7 @@ use crate::{
     command::AdminCallback,
     error::Result,
     event::EventKind,
-    ext::hooks,
+    ext,
     peer::{Effects, Peer},
     refusal::Refusal,
 };
@@ -32,7 +32,7 @@ impl<E: Engine> Peer<E> {
     /// Handles a transfer request. The response says whether the transfer has begun.
     pub(crate) fn on_transfer_request(&mut self, request: &TransferLeaderRequest, callback: AdminCallback) {
         let target = request.peer.map_or(0, |peer| peer.id);
-        let checked = hooks::check_transfer(self, target);
+        let checked = ext::leadership::check_requested_successor(self, target);
         callback(checked.and_then(|()| self.begin_transfer(target)).map(|()| AdminResponse {
             cmd_type: AdminCmdType::TransferLeader as i32,
             transfer_leader: Some(TransferLeaderResponse {}),
@@ -46,7 +46,7 @@ impl<E: Engine> Peer<E> {
     /// [`Refusal::ServerIsBusy`] during a transfer to another peer, or if the target cannot lead soon;
     /// [`Refusal::AdminRefused`] if the target is not a voter.
     pub(crate) fn begin_transfer(&mut self, target: u64) -> Result<(), Refusal> {
-        hooks::before_transfer(self);
+        ext::memory_locks::propose_all(self);
         // lab:begin 3B transfer::begin_transfer  hint="Ok if Raft is transferring to the target or the target is this peer; a competing transfer or a lagging target is ServerIsBusy, a non-voter AdminRefused; subscribers get TransferStarted"
         if let Some(running) = self.node.raft.transfer_target().filter(|running| *running != target) {
             let reason = format!("region {} is transferring leadership to peer {running}", self.region.id);

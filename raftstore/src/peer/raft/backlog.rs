@@ -10,6 +10,7 @@ use storage::Engine;
 
 use crate::{
     error::Result,
+    ext,
     message::ApplyWork,
     peer::{Effects, Peer},
 };
@@ -64,7 +65,7 @@ impl<E: Engine> Peer<E> {
         self.backlog.appends.retain(|ready| *ready > self.readies.persisted);
         self.backlog.applied_to(self.node.raft.applied());
         loop {
-            let is_paused = self.backlog.bytes >= MAX_BYTES || !crate::ext::hooks::may_apply(self);
+            let is_paused = self.backlog.bytes >= MAX_BYTES || !ext::memory::take_apply_turn(self);
             self.node.set_apply_paused(is_paused);
             if !self.may_take_ready() {
                 return Ok(());
@@ -78,7 +79,7 @@ impl<E: Engine> Peer<E> {
             {
                 self.backlog.skip(task.ready);
             }
-            crate::ext::hooks::on_ready(self, &effects.persist[earlier_writes..], &effects.apply[earlier..]);
+            ext::memory::charge_tasks(self, &effects.persist[earlier_writes..], &effects.apply[earlier..]);
             let appends = effects.persist.iter().skip(earlier_writes).filter(|task| !task.entries.is_empty());
             self.backlog.appends.extend(appends.map(|task| task.ready));
             for work in effects.apply.iter().skip(earlier) {

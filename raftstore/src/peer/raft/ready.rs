@@ -14,7 +14,7 @@ use storage::Engine;
 use crate::{
     error::Result,
     event::EventKind,
-    ext::hooks,
+    ext::{self, hooks},
     message::{ApplyTask, ApplyWork, PersistTask},
     peer::{Effects, Peer},
 };
@@ -78,7 +78,7 @@ impl<E: Engine> Peer<E> {
             _ => effects.statuses.push(self.status()),
         }
         if self.leadership.role == Role::Follower && self.leadership.leader_id != 0 {
-            hooks::on_new_leader(self);
+            ext::recovery::recount_lost_members(self);
             info!(self.logger, "following a leader"; "leader" => self.leadership.leader_id, "term" => self.leadership.term);
         }
         Ok(())

@@ -10,8 +10,9 @@ use super::{Effects, Peer, leader, report_persisted, round, settle};
 use crate::{
     command::{RequestHeader, WriteCommand},
     entry::encode_write,
-    ext::memory::Payload,
+    ext::memory::{Payload, release_applied},
     fixture::{Fixture, REGION, Responses, envelope, message, no_op, raw_put, region},
+    message::QueuedWrite,
 };
 
 /// An append of one write, which commits nothing.
@@ -81,7 +82,7 @@ fn regions_share_the_queue_of_a_stalled_log_writer() {
     let (mut leader, mut peers) = (leader(&store), followers::<5>(&store));
     let fill = |peer: &mut Peer| (0..10).filter(|_| (replicate(peer), round(peer)).0).count();
     assert_eq!(peers.each_mut().map(fill), [4, 2, 1, 1, 0]);
-    leader.on_write(write(&responses));
+    leader.on_write(QueuedWrite::new(write(&responses), None), &mut Effects::default());
     assert_busy(&responses);
 
     let [mut written, destroyed, _third, _fourth, mut last] = peers;
@@ -90,7 +91,7 @@ fn regions_share_the_queue_of_a_stalled_log_writer() {
     round(&mut written);
     drop(destroyed);
     assert_eq!(fill(&mut last), 3);
-    leader.on_write(write(&responses));
+    leader.on_write(QueuedWrite::new(write(&responses), None), &mut Effects::default());
     assert_eq!(leader.waiting_clients(), 1);
 }
 
@@ -100,7 +101,7 @@ fn writes_that_wait_for_a_proposal_do_not_block_appends() {
     let (store, responses) = (Fixture::new(), Responses::default());
     let (mut leader, [mut follower]) = (leader(&store), followers(&store));
     store.router.set_entry_quotas(1);
-    (0..2).for_each(|_| leader.on_write(write(&responses)));
+    (0..2).for_each(|_| leader.on_write(QueuedWrite::new(write(&responses), None), &mut Effects::default()));
     assert_busy(&responses);
     assert!(replicate(&mut follower));
 }
@@ -133,8 +134,8 @@ fn peers_take_turns_at_a_full_apply_queue() {
     assert_eq!([&mut destroyed, &mut first, &mut second, &mut third].map(commit), [0; 4]);
 
     drop(destroyed);
-    store.router.release_applied(size);
+    release_applied(&store.router, size);
     assert_eq!([&mut third, &mut first, &mut second].map(commit), [0, size, 0]);
-    store.router.release_applied(2 * size);
+    release_applied(&store.router, 2 * size);
     assert_eq!([&mut second, &mut third].map(commit), [size; 2]);
 }

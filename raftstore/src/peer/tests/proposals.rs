@@ -28,8 +28,8 @@ fn a_write_is_one_entry_and_one_proposal_2b() {
     }
     (peer.leadership.role, peer.leadership.leader_id, peer.leadership.term) = (Role::Leader, 11, 6);
 
-    peer.propose(raw_put("d"), vec![responses.callback(1), responses.callback(2)]);
-    peer.propose(raw_put("e"), vec![responses.callback(3)]);
+    peer.propose(raw_put("d").into(), vec![responses.callback(1), responses.callback(2)]);
+    peer.propose(raw_put("e").into(), vec![responses.callback(3)]);
     let put = |index, key| Entry { data: entry::encode_write(&peer.region, raw_put(key)), ..no_op(index, 6) };
     let expected = [no_op(6, 6), put(7, "d"), put(8, "e")];
     assert_eq!(peer.node.ready().entries, expected, "each write must be one entry with an empty context");
@@ -41,7 +41,7 @@ fn a_write_is_one_entry_and_one_proposal_2b() {
 #[test]
 fn a_write_that_raft_rejects_fails_at_once_2b() {
     let (mut peer, responses) = (follower(&Fixture::new()), Responses::default());
-    peer.propose(raw_put("d"), vec![responses.callback(1), responses.callback(2)]);
+    peer.propose(raw_put("d").into(), vec![responses.callback(1), responses.callback(2)]);
     assert_eq!(responses.take(), ["1: NotLeader", "2: NotLeader"], "S-CB-ONCE: every callback must get Raft's error");
     assert_eq!(peer.proposed().count(), 0, "a rejected write must not be recorded as a proposal");
 }
@@ -80,7 +80,7 @@ fn an_admin_command_is_tracked_until_it_is_applied_or_fails_at_once_2c() {
     assert_eq!(responses.take(), ["1: NotLeader"], "S-CB-ONCE: the callback must get Raft's error");
 
     let mut peer = leader(&Fixture::new());
-    peer.propose(raw_put("d"), vec![responses.callback(3)]);
+    peer.propose(raw_put("d").into(), vec![responses.callback(3)]);
     peer.propose_admin(split(&[("g", 20)]), Waiting::Admin(responses.callback(2)));
     assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6), (8, 6)], "the command must be the last proposal");
     let pending = peer.proposals.changes.overtaking(EpochRule::DATA);

@@ -4,10 +4,12 @@ use proto::eraftpb::{Message, MessageType};
 use raft_core::Storage;
 
 use super::{Effects, follower, leader, report_applied, report_persisted, round, settle};
-use crate::event::{EventKind, RegionEvent};
-use crate::fixture::{Fixture, REGION, Responses, message, no_op, raw_put};
-use crate::message::ApplyWork;
-use crate::peer::raft::backlog::MAX_READIES;
+use crate::{
+    event::{EventKind, RegionEvent},
+    fixture::{Fixture, REGION, Responses, message, no_op, raw_put},
+    message::ApplyWork,
+    peer::raft::backlog::MAX_READIES,
+};
 
 /// An AppendEntries from peer 12 that continues the initial log up to index `last`, and commits nothing.
 fn append(term: u64, last: u64) -> Message {
@@ -29,7 +31,7 @@ fn handle_ready_delivers_each_part_without_advancing_2b() {
 
     let mut peer = leader(&Fixture::new());
     for key in ["d", "e"] {
-        peer.propose(raw_put(key), vec![Responses::default().callback(1)]);
+        peer.propose(raw_put(key).into(), vec![Responses::default().callback(1)]);
     }
     let effects = round(&mut peer);
     assert!(!effects.messages.is_empty(), "a leader's AppendEntries must be in effects.messages");

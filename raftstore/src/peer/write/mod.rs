@@ -8,15 +8,16 @@
 
 pub(super) mod proposals;
 
+use proto::extpb::WriteId;
 use storage::{Engine, Modify};
 
-use super::Peer;
+use super::{Effects, Peer};
 use crate::{
     command::{Write, WriteCallback, WriteCommand},
-    entry,
+    entry::{self, ProposedWrite, WriteIds},
     epoch::EpochRule,
     error::Result,
-    ext::{hooks, sessions::WriteIds},
+    ext::{self, hooks},
     message::{Proposal, QueuedWrite, Waiting},
     refusal::Refusal,
 };
@@ -33,10 +34,27 @@ struct Batch {
     callbacks: Vec<WriteCallback>,
 }
 
+impl Batch {
+    fn push(&mut self, changes: Vec<Modify>, bytes: usize, id: Option<WriteId>, callback: WriteCallback) {
+        self.bytes += bytes + id.map_or(0, |id| size_of_val(&id));
+        self.ids.push(id, changes.len());
+        match self.changes.is_empty() {
+            true => self.changes = changes,
+            false => self.changes.extend(changes),
+        }
+        self.callbacks.push(callback);
+    }
+}
+
 impl<E: Engine> Peer<E> {
-    pub(crate) fn on_write(&mut self, write: impl Into<QueuedWrite>) {
-        let write: QueuedWrite = write.into();
-        if let Err(refusal) = self.check_write(&write.command, write.bytes) {
+    /// Checks a write, and queues it until the end of the round.
+    pub(crate) fn on_write(&mut self, write: QueuedWrite, effects: &mut Effects<E>) {
+        hooks::before_write(self, effects);
+        if !self.is_serving() {
+            return (write.command.callback)(Err(Refusal::RegionNotFound { region_id: self.region.id }));
+        }
+        let checked = self.check_write(&write.command, write.bytes);
+        if let Err(refusal) = checked.and_then(|()| ext::memory::reserve_write(self, write.bytes)) {
             self.context.metrics.commands_refused.inc();
             return (write.command.callback)(Err(refusal));
         }
@@ -44,7 +62,7 @@ impl<E: Engine> Peer<E> {
         self.proposals.writes.push(write);
     }
 
-    fn check_write(&mut self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
+    fn check_write(&self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
         self.check_write_header(&command.header)?;
         command.write.check_keys(&self.region)?;
         let config = &self.context.config;
@@ -57,7 +75,6 @@ impl<E: Engine> Peer<E> {
                 reason: format!("too many pending writes in region {}", self.region.id),
             });
         }
-        hooks::check_write_size(self, bytes)?;
         Ok(())
     }
 
@@ -72,60 +89,58 @@ impl<E: Engine> Peer<E> {
         self.proposals.write_bytes = 0;
         let (started, last) = (self.context.leases.now(), self.node.raft.last_index());
         let mut batch = Batch::default();
-        for QueuedWrite { command, bytes, condition, id } in std::mem::take(&mut self.proposals.writes) {
+        for QueuedWrite { command, bytes, id, expiry } in std::mem::take(&mut self.proposals.writes) {
             let WriteCommand { header, write, callback } = command;
             // The role or the epoch may have changed while the write was queued.
             if let Err(refusal) = self.check_write_header(&header) {
                 callback(Err(refusal));
                 continue;
             }
-            let changes = match (write, condition) {
-                (Write::Changes(changes), Some(condition)) => {
-                    self.propose_batch(std::mem::take(&mut batch));
-                    hooks::propose_write(self, changes, condition, callback);
-                    continue;
+            // The result of the last two kinds depends on the preceding writes, so each gets an entry of its own.
+            match (write, expiry) {
+                (Write::Changes(changes), None) => {
+                    if batch.bytes + bytes > self.context.config.max_joined_bytes {
+                        self.propose_batch(std::mem::take(&mut batch));
+                    }
+                    batch.push(changes, bytes, id, callback);
                 }
-                (Write::Changes(changes), None) => changes,
-                // Its result depends on the preceding writes, so it needs an entry of its own.
-                (swap @ Write::CompareAndSwap(_), _) => {
+                (write @ Write::CompareAndSwap(_), _) => {
                     self.propose_batch(std::mem::take(&mut batch));
                     let mut ids = WriteIds::default();
                     ids.push(id, 1);
-                    hooks::around_propose(self, swap, ids, vec![callback]);
-                    continue;
+                    self.propose(ProposedWrite { write, ids }, vec![callback]);
                 }
-            };
-            if batch.bytes + bytes > self.context.config.max_joined_bytes {
-                self.propose_batch(std::mem::take(&mut batch));
+                (Write::Changes(deletes), Some(condition)) => {
+                    self.propose_batch(std::mem::take(&mut batch));
+                    match ext::expiry::keep_unchanged(self, deletes, condition) {
+                        Ok(deletes) if deletes.is_empty() => callback(Ok(None)),
+                        Ok(deletes) => self.propose(Write::Changes(deletes).into(), vec![callback]),
+                        Err(refusal) => callback(Err(refusal)),
+                    }
+                }
             }
-            batch.bytes += bytes + id.map_or(0, |id| size_of_val(&id));
-            batch.ids.push(id, changes.len());
-            match batch.changes.is_empty() {
-                true => batch.changes = changes,
-                false => batch.changes.extend(changes),
-            }
-            batch.callbacks.push(callback);
         }
         self.propose_batch(batch);
         if self.node.raft.last_index() > last {
-            hooks::after_writes(self, last, started);
+            ext::write_stages::record_proposed(self, last);
+            ext::lease::track_write(self, started);
         }
     }
 
-    fn propose_batch(&mut self, batch: Batch) {
-        if batch.callbacks.is_empty() {
+    fn propose_batch(&mut self, Batch { changes, ids, callbacks, .. }: Batch) {
+        if callbacks.is_empty() {
             return;
         }
         let last = self.node.raft.last_index();
-        let replaced = hooks::before_batch(self, &batch.changes);
-        // For writes without ids, the hook only calls `propose`.
-        hooks::around_propose(self, Write::Changes(batch.changes), batch.ids, batch.callbacks);
+        let replaced_locks = ext::memory_locks::replaced_by(self, &changes);
+        self.propose(ProposedWrite { write: Write::Changes(changes), ids }, callbacks);
         if self.node.raft.last_index() > last {
-            hooks::after_batch(self, &replaced);
+            ext::memory_locks::forget(self, &replaced_locks);
         }
     }
 
-    pub(crate) fn propose(&mut self, write: Write, callbacks: Vec<WriteCallback>) {
+    /// Appends one entry to the leader's log. Every write is proposed here.
+    pub(crate) fn propose(&mut self, write: ProposedWrite, callbacks: Vec<WriteCallback>) {
         // lab:begin 2B peer::propose  hint="the write is one proposed entry, and a Proposal with its index and term holds the callbacks; if Raft rejects it, every callback gets the error at once"
         let count = callbacks.len() as u64;
         match self.node.propose(Default::default(), entry::encode_write(&self.region, write)) {
