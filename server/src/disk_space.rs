@@ -1,28 +1,27 @@
 //! Measures the free disk space and reports it to [`raftstore::ext::disk`], which decides what the store accepts.
 //!
-//! Owner: one task for each store. A standalone store has no raftstore, so [`Roomy`] checks its writes.
+//! Owner: one task for each store. A standalone store has no raftstore, so its storage checks its own writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::kvrpcpb;
 use raftstore::ext::disk::{DiskState, LocalDisk};
 use slog::{Logger, error, info, warn};
-use storage::ext::Replica;
-use storage::kv::{AnyStorage, KvStorage, ReadFrom, Scope, WriteGuard};
-use storage::{CasOutcome, CompareAndSwap, Modify, RegionReader, Result};
 
+#[cfg(not(without_compat))]
+#[doc(inline)]
+pub use crate::compat::disk_space::Roomy;
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 
-/// How often the disk is asked. The reserve has to last for what is written in between.
+/// How often the free space is measured. The reserve must last for the writes in between.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// What is known of the disk's room. Clones share it.
+/// The last measurement of the free disk space. Clones share it.
 #[derive(Clone, Debug)]
 pub struct DiskSpace {
-    disk: Arc<LocalDisk>,
+    pub(crate) disk: Arc<LocalDisk>,
     reserve: u64,
 }
 
@@ -84,51 +83,5 @@ impl DiskSpace {
     /// Whether the disk is not full, so that followers accept all entries and snapshots.
     pub fn takes_entries(&self) -> bool {
         self.disk.state() != DiskState::Full
-    }
-}
-
-/// A storage that refuses what there is no room for.
-#[derive(Clone)]
-pub struct Roomy<S> {
-    inner: S,
-    disk: Arc<LocalDisk>,
-}
-
-impl<S: AnyStorage> Roomy<S> {
-    /// `inner`, as long as there is room.
-    pub fn new(inner: S, space: DiskSpace) -> Self {
-        Self { inner, disk: space.disk }
-    }
-
-    /// For a replicated storage, which checks its own writes. Both kinds of store use this type, so that the commands
-    /// are compiled once.
-    pub(crate) fn unchecked(inner: S) -> Self {
-        Self { inner, disk: Arc::default() }
-    }
-}
-
-impl<S: AnyStorage> KvStorage for Roomy<S> {
-    type Reader = S::Reader;
-
-    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<S::Reader>> {
-        self.inner.reader(ctx, from).await
-    }
-
-    async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
-        self.disk.check_write(storage::space::adds_data(ctx, &modifies))?;
-        self.inner.write(ctx, modifies, guard).await
-    }
-
-    async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
-        self.disk.check_write(true)?;
-        self.inner.compare_and_swap(ctx, cas).await
-    }
-
-    fn scoped(&self, scope: Scope) -> Self {
-        Self { inner: self.inner.scoped(scope), disk: self.disk.clone() }
-    }
-
-    fn replica(&self) -> impl Replica<Self::Reader> {
-        self.inner.replica()
     }
 }

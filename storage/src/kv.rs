@@ -8,9 +8,6 @@ use proto::{errorpb, kvrpcpb};
 
 #[cfg(without_compat)]
 pub use self::KvStorage as AnyStorage;
-#[cfg(not(without_compat))]
-#[doc(inline)]
-pub use crate::compat::storage::AnyStorage;
 use crate::{CasOutcome, CompareAndSwap, Error, Modify, Reader, Result};
 
 /// A standalone or replicated key-value storage. Clones are handles to the same storage.
@@ -50,6 +47,44 @@ pub trait KvStorage: Clone + Send + Sync + 'static {
 
     /// Gives the extensions access to the local replicas. No lab project uses it.
     #[cfg(not(core_only))]
+    fn replica(&self) -> impl crate::ext::Replica<Self::Reader>;
+}
+
+/// What the commands call: any [`KvStorage`], or a storage written for an earlier release. Use it in bounds.
+///
+/// In a server, a raw command calls [`RawKeys`](crate::ext::keyspace::RawKeys). That, or a transactional command, calls
+/// the server's `NodeStorage`, which calls `raftstore::RaftStorage`.
+#[cfg(not(without_compat))]
+pub trait AnyStorage: Clone + Send + Sync + 'static {
+    /// See [`KvStorage::Reader`].
+    type Reader: Reader + Send + Sync + 'static;
+
+    /// Returns a snapshot of a region; see [`KvStorage::reader`].
+    fn reader(
+        &self,
+        ctx: &kvrpcpb::Context,
+        from: ReadFrom,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
+
+    /// Writes `modifies` atomically and durably; see [`KvStorage::write`].
+    fn write(
+        &self,
+        ctx: &kvrpcpb::Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send;
+
+    /// See [`KvStorage::compare_and_swap`].
+    fn compare_and_swap(
+        &self,
+        ctx: &kvrpcpb::Context,
+        cas: CompareAndSwap,
+    ) -> impl Future<Output = Result<CasOutcome>> + Send;
+
+    /// See [`KvStorage::scoped`].
+    fn scoped(&self, scope: Scope) -> Self;
+
+    /// See [`KvStorage::replica`].
     fn replica(&self) -> impl crate::ext::Replica<Self::Reader>;
 }
 

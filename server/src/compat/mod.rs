@@ -3,6 +3,7 @@
 #![allow(deprecated)]
 
 pub(crate) mod ctl;
+pub(crate) mod disk_space;
 pub(crate) mod node;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod recover;

@@ -39,7 +39,7 @@ use crate::clock::FallbackClock;
 pub use crate::compat::node::{connect, serve_replicated as serve};
 use crate::config::{Config, Settings};
 use crate::data_dir::DataDir;
-use crate::disk_space::{DiskSpace, Roomy};
+use crate::disk_space::DiskSpace;
 use crate::identity::Identity;
 use crate::maintenance::STEP_TIMEOUT;
 use crate::metrics::Metrics;
@@ -146,7 +146,7 @@ pub async fn start<E: Engine>(
     let (data_dir, reserve) = (&config.storage.data_dir, config.storage.reserve_space.0);
     let space =
         DiskSpace::report_to(router.disk().clone(), data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
-    let storage = Roomy::unchecked(NodeStorage::replicated(router.clone()));
+    let storage = NodeStorage::replicated(router.clone());
     let regions = router.clone();
     let raw = RawCommands::new(storage, limits, time.clone(), ident.cluster_id, metrics.clone())
         .with_load_sink(move |region_id, keys| regions.count_keys_read(region_id, keys))

@@ -14,7 +14,7 @@ use crate::clock::SystemClock;
 #[doc(no_inline)]
 pub use crate::compat::node::serve_standalone as serve;
 use crate::config::{Config, Settings};
-use crate::disk_space::{DiskSpace, Roomy};
+use crate::disk_space::DiskSpace;
 use crate::metrics::Metrics;
 use crate::service::TikvService;
 use crate::service::answers::AnswerMemory;
@@ -49,7 +49,7 @@ pub async fn start<E: Engine>(
     let (servers, servers_stop) = stop::pair();
     let (reserve, data_dir) = (config.storage.reserve_space.0, &config.storage.data_dir);
     let space = DiskSpace::watch(data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
-    let storage = Roomy::new(NodeStorage::standalone(engine), space);
+    let storage = NodeStorage::standalone(engine, space.disk);
     let raw = RawCommands::new(storage, limits(config), clock, 0, metrics.clone())
         .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let answers = AnswerMemory::new(config.server.answer_memory.as_usize(), &metrics);

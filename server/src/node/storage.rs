@@ -1,12 +1,15 @@
-//! The storage below the commands of a store.
+//! The storage on which a store's commands run: replicated in a cluster, or standalone.
 //!
-//! All commands are generic over their storage. This is one type for both kinds of server, so that they are compiled once.
-//! Every error of a replicated storage passes [`confine`] here, so that it shows no keyspace the keys of another.
+//! The commands are generic over their storage. Both kinds of store use this one type, so that they are compiled once.
+//!
+//! Invariant: every error of a replicated storage passes [`confine`], so that no keyspace sees the keys of another.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use proto::{kvrpcpb, metapb};
+use raftstore::ext::disk::LocalDisk;
 use raftstore::{RaftStorage, Router};
 use storage::ext::keyspace::confine;
 use storage::ext::stages::{self, Stage};
@@ -20,34 +23,37 @@ use crate::blocking::in_pool;
 /// How long a command of a standalone store waits for its write, or for its keys.
 const STANDALONE_WAIT: Duration = Duration::from_secs(12);
 
-/// See the module.
+/// The storage of a store.
 #[derive(Clone)]
 pub(super) enum NodeStorage<E: Engine> {
-    /// Of a member of a cluster.
+    /// In a cluster.
     Replicated(RaftStorage<E>),
-    /// Of a server on its own.
+    /// With `--standalone`.
     Standalone(Pooled<E>),
 }
 
 impl<E: Engine> NodeStorage<E> {
-    /// The regions behind `router`.
+    /// The replicated storage of the regions that `router` reaches.
     pub(super) fn replicated(router: Router<E>) -> Self {
         Self::Replicated(RaftStorage::new(router))
     }
 
-    /// `engine` itself.
-    pub(super) fn standalone(engine: E) -> Self {
-        Self::Standalone(Pooled { inner: Standalone::new(engine) })
+    /// An unreplicated storage in `engine`, whose files are on `disk`.
+    pub(super) fn standalone(engine: E, disk: Arc<LocalDisk>) -> Self {
+        Self::Standalone(Pooled { inner: Standalone::new(engine), disk })
     }
 }
 
-impl<E: Engine> KvStorage for NodeStorage<E> {
+// Not `KvStorage`: a private type needs none of the released forms that come with it, and so no adapter runs.
+impl<E: Engine> storage::kv::AnyStorage for NodeStorage<E> {
     type Reader = E::Snapshot;
 
     async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> storage::Result<RegionReader<E::Snapshot>> {
         match self {
-            Self::Replicated(storage) => storage.reader(ctx, from).await.map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.reader(ctx, from).await,
+            Self::Replicated(storage) => {
+                KvStorage::reader(storage, ctx, from).await.map_err(|error| confine(ctx, error))
+            }
+            Self::Standalone(storage) => KvStorage::reader(storage, ctx, from).await,
         }
     }
 
@@ -58,21 +64,25 @@ impl<E: Engine> KvStorage for NodeStorage<E> {
         guard: Option<WriteGuard>,
     ) -> storage::Result<()> {
         match self {
-            Self::Replicated(storage) => storage.write(ctx, modifies, guard).await.map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.write(ctx, modifies, guard).await,
+            Self::Replicated(storage) => {
+                KvStorage::write(storage, ctx, modifies, guard).await.map_err(|error| confine(ctx, error))
+            }
+            Self::Standalone(storage) => KvStorage::write(storage, ctx, modifies, guard).await,
         }
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         match self {
-            Self::Replicated(storage) => storage.compare_and_swap(ctx, cas).await.map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.compare_and_swap(ctx, cas).await,
+            Self::Replicated(storage) => {
+                KvStorage::compare_and_swap(storage, ctx, cas).await.map_err(|error| confine(ctx, error))
+            }
+            Self::Standalone(storage) => KvStorage::compare_and_swap(storage, ctx, cas).await,
         }
     }
 
     fn scoped(&self, scope: Scope) -> Self {
         match self {
-            Self::Replicated(storage) => Self::Replicated(storage.scoped(scope)),
+            Self::Replicated(storage) => Self::Replicated(KvStorage::scoped(storage, scope)),
             Self::Standalone(_) => self.clone(),
         }
     }
@@ -116,11 +126,12 @@ impl<E: Engine> Replica<E::Snapshot> for &NodeStorage<E> {
     }
 }
 
-/// [`Standalone`] with its writes, which wait for the disk, moved off the threads of the async runtime. The engine joins the
-/// syncs of writes that are under way at the same time.
+/// A [`Standalone`] storage that checks the disk space, and waits for its syncs outside the async runtime. Concurrent
+/// writes share a sync.
 #[derive(Clone)]
 pub(super) struct Pooled<E: Engine> {
     inner: Standalone<E>,
+    disk: Arc<LocalDisk>,
 }
 
 impl<E: Engine> Pooled<E> {
@@ -166,11 +177,13 @@ impl<E: Engine> KvStorage for Pooled<E> {
         modifies: Vec<Modify>,
         guard: Option<WriteGuard>,
     ) -> storage::Result<()> {
+        self.disk.check_write(storage::space::adds_data(ctx, &modifies))?;
         let ctx = ctx.clone();
         self.in_pool(|inner| async move { inner.write(&ctx, modifies, guard).await }).await
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
+        self.disk.check_write(true)?;
         let ctx = ctx.clone();
         self.in_pool(|inner| async move { inner.compare_and_swap(&ctx, cas).await }).await
     }
@@ -196,10 +209,10 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[tokio::test(start_paused = true)]
     async fn a_standalone_store_with_a_hung_disk_responds() {
-        let pooled = Pooled { inner: Standalone::new(MemEngine::new()) };
+        let pooled = Pooled { inner: Standalone::new(MemEngine::new()), disk: Arc::default() };
         let (_resume, hung) = std::sync::mpsc::channel::<()>();
         let mut write = pin!(pooled.in_pool(|_| async move { Ok(hung.recv()) }));
-        let watchdog = NodeStorage::Standalone(pooled.clone()).replica().shared_state().watchdog;
+        let watchdog = (&NodeStorage::Standalone(pooled.clone())).shared_state().watchdog;
         let mut latch = watchdog.unwrap().watch(0, Wait::Keys);
         assert!(poll!(&mut write).is_pending() && poll!(&mut latch).is_pending());
         tokio::time::advance(2 * STANDALONE_WAIT).await;

@@ -6,32 +6,12 @@ use futures_util::future::Either;
 use proto::{kvrpcpb::Context, metapb};
 
 use crate::ext::{Replica, SharedState, async_commit::Concurrency, in_memory_locks::InMemoryLocks};
+pub use crate::kv::AnyStorage;
 use crate::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use crate::{CasOutcome, CompareAndSwap, Error, Features, Modify, Reader, RegionReader, Result};
 
 #[deprecated(note = "use `kv::WriteGuard`")]
 pub type Held = WriteGuard;
-
-/// A [`KvStorage`], or a storage written for an earlier release. Use it in bounds.
-pub trait AnyStorage: Clone + Send + Sync + 'static {
-    /// See [`KvStorage::Reader`].
-    type Reader: Reader + Send + Sync + 'static;
-    /// See [`KvStorage::reader`].
-    fn reader(&self, ctx: &Context, from: ReadFrom) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
-    /// See [`KvStorage::write`].
-    fn write(
-        &self,
-        ctx: &Context,
-        modifies: Vec<Modify>,
-        guard: Option<WriteGuard>,
-    ) -> impl Future<Output = Result<()>> + Send;
-    /// See [`KvStorage::compare_and_swap`].
-    fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send;
-    /// See [`KvStorage::scoped`].
-    fn scoped(&self, scope: Scope) -> Self;
-    /// See [`KvStorage::replica`].
-    fn replica(&self) -> impl Replica<Self::Reader>;
-}
 
 /// A standalone or replicated key-value storage. Clones are handles to the same storage.
 ///
