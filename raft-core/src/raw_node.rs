@@ -270,7 +270,7 @@ impl<S: Storage> RawNode<S> {
     fn split_messages(&mut self, ready: &mut Ready) {
         let messages = std::mem::take(&mut self.raft.msgs);
         let ballot_is_durable = self.durable_ballot == (self.raft.term, self.raft.vote);
-        // A pre-vote promises nothing. Rivals whose pre-votes wait for a slow disk would split the vote.
+        // A pre-vote needs no durable state. Candidates whose pre-votes wait for a slow disk would split the vote.
         let may_send_before_persist = |message: &Message| {
             may_send_before_persist(message) || (self.pacer.is_some() && is_pre_vote_message(message.msg_type()))
         };

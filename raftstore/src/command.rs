@@ -17,7 +17,7 @@ pub struct RequestHeader {
     pub region_id: u64,
     /// The region's epoch as the client knows it.
     pub epoch: metapb::RegionEpoch,
-    /// The peer that the client takes for the leader; a store id of 0 leaves it unchecked.
+    /// The peer that the client believes to be the leader; a store id of 0 leaves it unchecked.
     pub peer: metapb::Peer,
     /// The term the request was made for; 0 leaves it unchecked.
     pub term: u64,
@@ -37,19 +37,19 @@ impl From<&kvrpcpb::Context> for RequestHeader {
     }
 }
 
-/// What a client wants written.
+/// The content of a client's write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// These changes, in order; all of them or none.
+    /// Changes that are applied atomically, in order.
     Changes(Vec<Modify>),
-    /// One that depends on what is there.
+    /// A write that is conditional on the key's current value.
     CompareAndSwap(CompareAndSwap),
 }
 
 impl Write {
-    /// Bytes of an entry that it takes, about.
+    /// The approximate size of the write in a log entry.
     pub fn size_bytes(&self) -> usize {
-        // A name of a column family, and the framing.
+        // The column family's name, and the framing.
         const OVERHEAD: usize = 24;
         match self {
             Write::Changes(changes) => changes.iter().map(|change| change.size_bytes() + OVERHEAD).sum(),
@@ -89,7 +89,7 @@ pub type WriteCallback = Box<dyn FnOnce(Result<Option<CasOutcome>, Refusal>) + S
 
 /// A write and its callback.
 pub struct WriteCommand {
-    /// The addressee.
+    /// The target region and peer.
     pub header: RequestHeader,
     /// What to write.
     pub write: Write,
@@ -102,7 +102,7 @@ pub type AdminCallback = Box<dyn FnOnce(Result<raft_cmdpb::AdminResponse, Refusa
 
 /// A change of the region itself, or of its log.
 pub struct AdminCommand {
-    /// The addressee.
+    /// The target region and peer.
     pub header: RequestHeader,
     /// What to do.
     pub request: raft_cmdpb::AdminRequest,
@@ -115,7 +115,7 @@ pub type ReadCallback<S> = Box<dyn FnOnce(Result<RegionSnapshot<S>, Refusal>) + 
 
 /// A linearizable read. It returns a snapshot and appends no log entry.
 pub struct ReadCommand<S> {
-    /// The addressee.
+    /// The target region and peer.
     pub header: RequestHeader,
     /// Receives the result.
     pub callback: ReadCallback<S>,

@@ -21,15 +21,15 @@ use crate::{
     peer::{Effects, Peer, PeerContext, SplitQuestion},
 };
 
-/// Where write tasks go.
+/// Where a poller sends its persist tasks.
 pub enum PersistRoute<E: Engine, T: Transport> {
     /// To the log writer's stage.
     Stage(Sender<PersistTask>),
-    /// Nowhere: the poller writes them itself at the end of its round.
+    /// The poller writes them itself, at the end of its round.
     Inline(LogWriter<E, T>),
 }
 
-/// The stages after the raft stage.
+/// The stages after the Raft stage.
 pub struct Downstream<E: Engine> {
     /// The apply workers' queues; a region always goes to the same one.
     pub apply: Vec<Sender<ApplyWork>>,
@@ -43,12 +43,12 @@ impl<E: Engine> Clone for Downstream<E> {
     }
 }
 
-/// What a round came to.
+/// The result of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Round {
     /// The number of mailboxes that were handled.
     Handled(usize),
-    /// The poller was asked to stop.
+    /// The poller received [`ReadyMailbox::Stop`].
     Stop,
 }
 
@@ -81,15 +81,15 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         RaftPoller { context, router, ready, transport, persist, downstream, scheduler, write_tasks, taken }
     }
 
-    /// Where the ready mailboxes come from, for the driver to wait on.
+    /// The ready queue, for the driver to wait on.
     pub fn ready(&self) -> &Receiver<ReadyMailbox<E>> {
         &self.ready
     }
 
-    /// Handles what waits now, up to `max_regions` mailboxes.
+    /// Runs one round over the queued mailboxes, at most `max_regions` of them.
     ///
     /// # Errors
-    /// Those of the engines; they are fatal for the store.
+    /// The engines' errors. They are fatal for the store.
     pub fn round(&mut self, max_regions: usize) -> Result<Round> {
         match self.ready.try_recv() {
             Ok(first) => self.round_from(first, max_regions),
@@ -133,8 +133,8 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         self.finish_round()
     }
 
-    /// Handles one mailbox of a round; [`RaftPoller::finish_round`] has to follow. Returns false if the poller was
-    /// asked to stop.
+    /// Handles one mailbox of a round; [`RaftPoller::finish_round`] must follow. Returns false for
+    /// [`ReadyMailbox::Stop`].
     ///
     /// # Errors
     /// See [`RaftPoller::round`].
@@ -161,7 +161,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         Ok(true)
     }
 
-    /// The peers of the round that is not finished yet.
+    /// The peers of the current round.
     pub fn peers(&self) -> impl Iterator<Item = &Peer<E>> {
         self.taken.iter().map(|taken| &*taken.machine)
     }
@@ -178,14 +178,14 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             }
         }
         for _ in 0..self.context.config.messages_per_round {
-            let answer = match taken.mailbox.pop_mail() {
+            let response = match taken.mailbox.pop_mail() {
                 Some(Mail::Message(message)) => taken.machine.on_message(message, &self.router, &self.context)?,
                 Some(Mail::Lookup(lookup)) => taken.machine.on_lookup(lookup, &self.router, &self.context)?,
                 Some(Mail::Applied(_) | Mail::Write(_)) => unreachable!("only peers get this mail"),
                 None => break,
             };
-            if let Some(answer) = answer {
-                self.transport.send(answer);
+            if let Some(response) = response {
+                self.transport.send(response);
             }
         }
         Ok(())
@@ -247,7 +247,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         for SplitQuestion { number: question, region, new_regions } in effects.questions {
             let (router, region_id) = (self.router.clone(), region.id);
             let callback = Box::new(move |ids| {
-                // A region that is gone meanwhile no longer cares.
+                // Delivery fails only if the peer is gone, which is harmless.
                 let _ = router.deliver(region_id, PeerMessage::SplitIds { question, ids });
             });
             self.scheduler.ask_split(region, new_regions, callback);

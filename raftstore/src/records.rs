@@ -91,7 +91,7 @@ pub(crate) fn applied_to(index: u64, term: u64) -> RaftApplyState {
 }
 
 /// Adds the region state and apply state of a new region, whose log starts after the initial index. No Raft state is
-/// written: a missing one stands for the initial one.
+/// written: a missing one means the initial state.
 pub(crate) fn put_first_state(batch: &mut WriteBatch, region: &Region) {
     put_region(batch, region, PeerState::Normal);
     put_apply_state(batch, region.id, &applied_to(INITIAL_INDEX, INITIAL_TERM));

@@ -1,10 +1,10 @@
 //! The production driver: a thread for each stage, one that ticks, and one for the watchdog.
 //!
-//! Every thread waits on a channel and does nothing until something arrives. The first fatal error of any stage, be it a panic, is
-//! reported once; the other threads run on as far as they can, until the store is stopped.
+//! Every thread blocks on a channel until it has work. The first fatal error or panic of any stage is reported once.
+//! The other threads continue as far as they can, until the store is stopped.
 //!
-//! A poller that waits can be borrowed: a thread that brings a message to a peer at rest lets it work at once, which saves waking the
-//! poller's own thread ([`Shortcut`]). So a poller belongs to whoever holds its lock, still one thread at a time.
+//! An idle poller can be borrowed: a thread that delivers a message to an idle peer runs the poller itself, which saves
+//! waking the poller's own thread ([`Shortcut`]). The poller's lock ensures that one thread runs it at a time.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -41,7 +41,7 @@ pub struct RunningStore<E: Engine> {
 /// Starts the threads of a store. A tick takes `tick_interval`.
 ///
 /// # Errors
-/// [`Error::Thread`] if the operating system gives no more threads.
+/// [`Error::Thread`] if the operating system cannot create a thread.
 pub fn start<E: Engine, T: Transport>(
     mut parts: StoreParts<E, T>,
     tick_interval: Duration,
@@ -71,7 +71,7 @@ pub fn start<E: Engine, T: Transport>(
         };
         others.push(watch.spawn(format!("worker-{i}"), "background", work)?);
     }
-    let lendable = parts.log_writer.is_some();
+    let can_borrow_pollers = parts.log_writer.is_some();
     if let Some(writer) = parts.log_writer {
         others.push(watch.spawn("log-writer".to_owned(), "log writer", || run_log_writer(writer))?);
     }
@@ -79,8 +79,8 @@ pub fn start<E: Engine, T: Transport>(
     for (i, slot) in slots.iter().cloned().enumerate() {
         pollers.push(watch.spawn(format!("raft-{i}"), "raft", move || slot.run())?);
     }
-    // A poller that writes for itself is not lent: the borrower would wait for the disk.
-    if lendable {
+    // A poller that writes the log inline cannot be borrowed: the borrower would block on the disk.
+    if can_borrow_pollers {
         parts.router.set_shortcut(Box::new(IdlePollers { slots, watch: watch.clone() }));
     }
     let spawn_ticker = |name: &str, on_tick: fn(&Router<E>)| {
@@ -92,21 +92,22 @@ pub fn start<E: Engine, T: Transport>(
     Ok(RunningStore { router: parts.router, pollers, others, stop_ticks, fatal })
 }
 
-/// How far background work steps back. Beside one thread that works for clients it still gets a tenth of a processor, so that it
-/// goes on whatever the load.
+/// The niceness of background threads. Competing with one foreground thread, such a thread still gets a tenth of a CPU,
+/// so it makes progress under any load.
 const NICENESS: i32 = 10;
 
-/// From now on the calling thread gives way to others that have work: what it does can wait, clients cannot. Without effect where
-/// threads have no niceness of their own (other systems than Linux).
+/// Lowers the calling thread's priority, so that its background work does not delay client requests. Has no effect on
+/// systems other than Linux, where threads have no niceness of their own.
 pub fn give_way() {
     #[cfg(target_os = "linux")]
-    // Whoever started the process may have asked for more already. A thread may always step back; if this one may not, it works as before.
+    // The process may have been started with a higher niceness. Raising it needs no privilege, and a failure only
+    // leaves the priority unchanged.
     if rustix::process::getpriority_process(None).is_ok_and(|present| present < NICENESS) {
         let _ = rustix::process::setpriority_process(None, NICENESS);
     }
 }
 
-/// Sees to it that no stage ends unnoticed.
+/// Logs and reports the errors and panics of stages.
 #[derive(Clone)]
 struct Watch {
     report: Sender<Error>,
@@ -127,9 +128,9 @@ impl Watch {
         thread::Builder::new().name(name).spawn(watched).map_err(|e| Error::Thread(e.to_string()))
     }
 
-    /// Runs a stage, or a piece of one. `None` if it has failed; that is reported then.
+    /// Runs a stage, or part of one. If it fails, reports the error and returns `None`.
     fn watch<R>(&self, stage: &'static str, run: impl FnOnce() -> Result<R>) -> Option<R> {
-        // Nothing of the stage is used after a panic, so it need not be left whole.
+        // The stage's state is not used after a panic, so it may be left inconsistent.
         let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or(Err(Error::Panicked { stage }));
         outcome
             .inspect_err(|error| {
@@ -140,7 +141,7 @@ impl Watch {
     }
 }
 
-/// Where a poller is while it has nothing to do. Empty once it has stopped or failed.
+/// Holds a poller while it is idle. Empty once the poller has stopped or failed.
 struct PollerSlot<E: Engine, T: Transport> {
     poller: Mutex<Option<RaftPoller<E, T>>>,
     ready: Receiver<ReadyMailbox<E>>,
@@ -151,9 +152,9 @@ impl<E: Engine, T: Transport> PollerSlot<E, T> {
         PollerSlot { ready: poller.ready().clone(), poller: Mutex::new(Some(poller)) }
     }
 
-    /// The poller's own thread: works off the ready queue until it is asked to stop.
+    /// The poller's own thread: processes the ready queue until it receives [`ReadyMailbox::Stop`].
     fn run(&self) -> Result<()> {
-        // This thread serves a busy store, and the yields of `recv` let more requests join a round.
+        // This thread serves a busy store, and the yields of `recv` let more requests accumulate for a round.
         while let Ok(first) = self.ready.recv() {
             let Ok(mut idle) = self.poller.lock() else { break };
             let Some(mut poller) = idle.take() else { break };
@@ -166,10 +167,10 @@ impl<E: Engine, T: Transport> PollerSlot<E, T> {
     }
 }
 
-/// What the ready queue of an idle store holds during a tick.
+/// The length of an idle store's ready queue during a tick: only the store's own mailbox is queued.
 const STORE_MAILBOX: usize = 1;
 
-/// The shortcut: lends out a poller that has nothing to do.
+/// The [`Shortcut`] that runs an idle poller on the caller's thread.
 struct IdlePollers<E: Engine, T: Transport> {
     slots: Vec<Arc<PollerSlot<E, T>>>,
     watch: Watch,
@@ -178,9 +179,9 @@ struct IdlePollers<E: Engine, T: Transport> {
 impl<E: Engine, T: Transport> Shortcut<E> for IdlePollers<E, T> {
     fn handle(&self, ready: ReadyMailbox<E>) -> Option<ReadyMailbox<E>> {
         for slot in &self.slots {
-            // Taken: the poller is at work; perhaps it is this very call that it works on.
+            // If the lock is held, the poller is busy, possibly further up this call stack.
             let Ok(mut idle) = slot.poller.try_lock() else { continue };
-            // What has gathered is handled together, by the poller's own thread.
+            // The poller's own thread handles a backlog, in one batch.
             if !slot.ready.is_empty() {
                 return Some(ready);
             }
@@ -205,7 +206,7 @@ impl<E: Engine, T: Transport> Shortcut<E> for IdlePollers<E, T> {
     }
 }
 
-/// Like `recv`, which spins and yields before it sleeps, and so takes the processor from the next stage.
+/// Like `recv`, but without spinning and yielding before it blocks, which would take the CPU from the next stage.
 fn receive<T>(queue: &Receiver<T>) -> std::result::Result<T, RecvError> {
     let mut select = Select::new();
     select.recv(queue);
@@ -258,23 +259,23 @@ fn run_ticks(on_tick: impl Fn(), interval: Duration, stopped: &Receiver<()>) -> 
 }
 
 impl<E: Engine> RunningStore<E> {
-    /// Way to the peers.
+    /// The store's router.
     pub fn router(&self) -> &Router<E> {
         &self.router
     }
 
-    /// Gets the first fatal error. The store has to be stopped then.
+    /// Receives the first fatal error, after which the store must be stopped.
     pub fn fatal(&self) -> &Receiver<Error> {
         &self.fatal
     }
 
-    /// Stops the threads: the pollers first; the log writer and the apply workers finish what they were given. Clients whose
-    /// commands are still under way see their callbacks dropped.
+    /// Stops the threads, the pollers first. The log writer and the apply workers finish their queued tasks. The
+    /// callbacks of commands that are still in flight are dropped.
     pub fn stop(self) {
         drop(self.stop_ticks);
         self.router.stop(self.pollers.len());
         for thread in self.pollers.into_iter().chain(self.others) {
-            // A thread that panicked has printed why.
+            // A thread that panicked has already printed its message.
             let _ = thread.join();
         }
         self.router.clear();

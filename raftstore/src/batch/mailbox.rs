@@ -1,14 +1,14 @@
-//! One mailbox: a queue of messages and a slot in which the state machine rests.
+//! A mailbox: a message queue, and a slot that holds the state machine while no poller runs it.
 //!
-//! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state
-//! machine is taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is
-//! put back. The store's own mailbox is the exception to both: it may be handled ahead of its turn, and then queued
-//! again while its old place remains. A poller that finds the slot empty leaves the work to the one that holds the
+//! Owner: shared by all senders and pollers. Invariants: the mailbox is in the ready queue at most once; only the
+//! poller that got the mailbox from that queue takes the state machine out, and it has exclusive access until it puts
+//! it back. The store's own mailbox is the exception to both: it may be handled out of turn, and then queued again
+//! while its old queue entry remains. A poller that finds the slot empty leaves the work to the one that holds the
 //! machine.
 //!
-//! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`.
-//! Sequential consistency makes sure that at least one of the two sees the other; with anything weaker both may miss
-//! each other and the message waits for ever.
+//! A sender writes `length` and then reads `notified`; a poller that releases the mailbox writes `notified` and then
+//! reads `length`. Sequential consistency ensures that at least one of them sees the other's write. With a weaker
+//! ordering both may miss it, and the message is never handled.
 
 use std::{
     collections::VecDeque,
@@ -23,7 +23,7 @@ use crate::{
     message::{ApplyReport, Lookup, QueuedWrite},
 };
 
-/// The mailbox is full; the message comes back.
+/// The mailbox is full. Holds the rejected message.
 pub struct Full<M>(pub M);
 
 /// An item in a mailbox. The released message enums cannot grow, so a new kind of message is a variant here.
@@ -44,14 +44,14 @@ impl<M> From<M> for Mail<M> {
     }
 }
 
-/// Queue and resting place of a state machine `F` with messages `M`.
+/// The message queue and the slot of a state machine `F` with messages `M`.
 pub struct Mailbox<F, M> {
-    /// No channel: a store has very many mailboxes, and those are large even when they are empty.
+    /// Not a channel: a store has very many mailboxes, and even an empty channel is large.
     queue: Mutex<VecDeque<(Mail<M>, Charge)>>,
-    /// Messages in the queue. Kept apart from it so that one load tells it.
+    /// The number of queued messages. It is separate from the queue so that it can be read without the lock.
     length: AtomicUsize,
     capacity: usize,
-    /// Stands in the ready queue, or is with a poller.
+    /// Whether the mailbox is in the ready queue or held by a poller.
     notified: AtomicBool,
     ticks_due: AtomicU64,
     /// The state machine has work that is not in the queue.
@@ -69,14 +69,14 @@ pub struct Mailbox<F, M> {
 
 /// A state machine that a poller has taken out of its mailbox.
 pub struct Taken<F, M> {
-    /// Where it has to be put back.
+    /// The mailbox to which it must be returned.
     pub mailbox: Arc<Mailbox<F, M>>,
     /// The state machine.
     pub machine: Box<F>,
 }
 
 impl<F, M> Mailbox<F, M> {
-    /// A mailbox in which `machine` rests.
+    /// Creates a mailbox that holds `machine`.
     pub fn new(machine: Box<F>, capacity: usize) -> Self {
         Mailbox {
             queue: Mutex::default(),
@@ -94,12 +94,13 @@ impl<F, M> Mailbox<F, M> {
         }
     }
 
-    /// Queues a message, unless the mailbox is full. Senders at the same moment may overshoot the capacity by one each.
+    /// Queues a message, unless the mailbox is full. Concurrent senders may exceed the capacity by one each.
     pub fn try_push(&self, message: M) -> Result<(), Full<M>> {
         self.try_push_charged(message, Charge::default(), false)
     }
 
-    /// The same, and keeps `charge` while the message is queued. The reserve is a quarter on top of the capacity.
+    /// Like [`Mailbox::try_push`], but holds `charge` while the message is queued. The reserve is a quarter on top of
+    /// the capacity.
     pub(crate) fn try_push_charged<T: Into<Mail<M>>>(
         &self,
         message: T,
@@ -114,7 +115,7 @@ impl<F, M> Mailbox<F, M> {
         Ok(())
     }
 
-    /// Queues a message that must not be lost. Only for messages whose number is bounded by work that was handed out.
+    /// Queues a message that must not be lost. Only for messages whose number is bounded by the work in flight.
     pub fn push(&self, message: M) {
         self.push_mail(Mail::Message(message));
     }
@@ -132,12 +133,12 @@ impl<F, M> Mailbox<F, M> {
         self.queue.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Asks for a tick.
+    /// Requests a tick.
     pub fn set_tick_due(&self) {
         self.ticks_due.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Takes the due ticks as one. Returns how many were missed that way, or `None` if none is due.
+    /// Coalesces the due ticks into one. Returns how many were skipped, or `None` if none is due.
     pub fn take_tick(&self) -> Option<u64> {
         self.ticks_due.swap(0, Ordering::AcqRel).checked_sub(1)
     }
@@ -184,7 +185,7 @@ impl<F, M> Mailbox<F, M> {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Takes out everything. Waits for a sender that has counted its message and not queued it yet: it is about to.
+    /// Removes all messages. Spins briefly for a sender that has counted its message but not yet queued it.
     pub(crate) fn drain_mail(&self) -> Vec<Mail<M>> {
         let mut messages = Vec::new();
         while self.length.load(Ordering::SeqCst) > 0 {
@@ -201,7 +202,7 @@ impl<F, M> Mailbox<F, M> {
         !self.notified.swap(true, Ordering::SeqCst)
     }
 
-    /// Takes the state machine out. `None` if the mailbox was emptied for good, or another poller has it.
+    /// Takes the state machine out. `None` if it was destroyed, or another poller has it.
     pub fn take(self: &Arc<Self>) -> Option<Taken<F, M>> {
         let machine = self.slot().take()?;
         self.is_round_due.store(false, Ordering::SeqCst);
@@ -212,8 +213,8 @@ impl<F, M> Mailbox<F, M> {
         self.machine.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Puts the state machine back. True if something arrived meanwhile and the caller has to queue the mailbox again:
-    /// this closes the race between "nothing left to do" and a message that came just then.
+    /// Puts the state machine back. Returns true if work has arrived meanwhile, and the caller must queue the mailbox
+    /// again. This closes the race between the poller's last check and a concurrent send.
     #[must_use]
     pub fn release(&self, machine: Box<F>) -> bool {
         *self.slot() = Some(machine);

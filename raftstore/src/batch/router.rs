@@ -1,4 +1,4 @@
-//! Finds the mailbox of a region, and tells the pollers about it.
+//! Routes messages to the mailboxes of regions, and schedules those mailboxes on the pollers.
 //!
 //! Owner: shared; every part of a store and of the server holds a clone.
 
@@ -27,8 +27,8 @@ use crate::{
     snapshot::ReceivedSnapshot,
 };
 
-/// The most mailboxes that a caller handles on its own thread, which takes a few milliseconds.
-const MOST_TOGETHER: usize = 2048;
+/// The maximum number of mailboxes that a caller handles on its own thread, which takes a few milliseconds.
+const MAX_INLINE_MAILBOXES: usize = 2048;
 
 /// Mailbox of a peer.
 pub type PeerMailbox<E> = Mailbox<Peer<E>, PeerMessage<<E as Engine>::Snapshot>>;
@@ -67,9 +67,9 @@ pub trait StoreHandler<E: Engine>: Send {
 
 /// A mailbox in the ready queue.
 pub enum ReadyMailbox<E: Engine> {
-    /// The store's own.
+    /// The store's own mailbox.
     Store(Arc<StoreMailbox<E>>),
-    /// A peer's.
+    /// A peer's mailbox.
     Peer(Arc<PeerMailbox<E>>),
     /// No mailbox: a poller that receives this stops.
     Stop,
@@ -77,11 +77,10 @@ pub enum ReadyMailbox<E: Engine> {
 
 /// Bypasses the ready queue: the sender of a message runs the peer at once, on its own thread.
 ///
-/// While a store has little to do, most of the time that a request takes is threads waking each other up. This saves
-/// the wake-up of a poller. A store that is busy is better off with the queue, where messages gather and are handled
-/// together.
+/// On a lightly loaded store, thread wake-ups dominate a request's latency, and this saves the wake-up of a poller. A
+/// busy store is faster with the queue, where messages accumulate and are handled in batches.
 pub trait Shortcut<E: Engine>: Send + Sync {
-    /// Handles a claimed mailbox, or gives it back to be queued: a poller is at work, or the caller is one.
+    /// Handles a claimed mailbox, or returns it to be queued if the pollers are busy, possibly with this very call.
     fn handle(&self, ready: ReadyMailbox<E>) -> Option<ReadyMailbox<E>>;
 
     /// Handles claimed mailboxes together, so that their messages share frames. Returns those that have to be queued.
@@ -92,7 +91,7 @@ pub trait Shortcut<E: Engine>: Send + Sync {
 
 struct Shared<E: Engine> {
     peers: RwLock<BTreeMap<u64, Arc<PeerMailbox<E>>>>,
-    /// Those of them that get every tick.
+    /// The peers that are not hibernating, and so get every tick.
     awake: Mutex<BTreeMap<u64, Arc<PeerMailbox<E>>>>,
     store: Arc<StoreMailbox<E>>,
     ready: Sender<ReadyMailbox<E>>,
@@ -166,8 +165,8 @@ impl<E: Engine> Router<E> {
         if let Some(mailbox) = self.mailbox(region_id) {
             self.notify(region_id, &mailbox);
         }
-        // After the registration: the store machine keeps votes under the same lock, and only for regions without a
-        // mailbox.
+        // After the registration: the store's state machine buffers votes under the same lock, and only for regions
+        // without a mailbox.
         let vote = self.shared.meta.lock().take_early_vote(region_id);
         if let Some(vote) = vote {
             self.raft_message(vote);
@@ -183,7 +182,7 @@ impl<E: Engine> Router<E> {
         self.empty(region_id, mailbox);
     }
 
-    /// Refuses what is in a closed mailbox.
+    /// Rejects the messages in a closed mailbox.
     fn empty(&self, region_id: u64, mailbox: &PeerMailbox<E>) {
         for mail in mailbox.drain_mail() {
             if matches!(mail, Mail::Message(PeerMessage::Raft(_) | PeerMessage::Snapshot(_))) {
@@ -198,7 +197,7 @@ impl<E: Engine> Router<E> {
         self.peers().contains_key(&region_id)
     }
 
-    /// What the store knows of its regions.
+    /// The store's region metadata.
     pub fn meta(&self) -> &Arc<SharedMeta> {
         &self.shared.meta
     }
@@ -229,7 +228,7 @@ impl<E: Engine> Router<E> {
         self.peers().get(&region_id).cloned()
     }
 
-    /// Lets messages take a shortcut from now on. A second call changes nothing.
+    /// Installs the [`Shortcut`]. A second call changes nothing.
     pub fn set_shortcut(&self, shortcut: Box<dyn Shortcut<E>>) {
         let _ = self.shared.shortcut.set(shortcut);
     }
@@ -259,15 +258,15 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// Has mailboxes handled that became ready at the same time: in one round if a poller is idle, and otherwise
-    /// through the queue. One by one, each would wake a thread and send a frame of its own.
+    /// Schedules mailboxes that became ready at the same time: in one round if a poller is idle, and otherwise through
+    /// the queue. Scheduled separately, each would wake a thread and send a frame of its own.
     fn notify_together(&self, mailboxes: Vec<Arc<PeerMailbox<E>>>) {
         let Some(shortcut) = self.shared.shortcut.get() else {
             return mailboxes.iter().for_each(|mailbox| self.notify_by_queue(mailbox));
         };
-        let mut together = Vec::with_capacity(mailboxes.len().min(MOST_TOGETHER));
+        let mut together = Vec::with_capacity(mailboxes.len().min(MAX_INLINE_MAILBOXES));
         for mailbox in mailboxes.into_iter().filter(|mailbox| mailbox.claim()) {
-            match mailbox.prefers_batching() || together.len() == MOST_TOGETHER {
+            match mailbox.prefers_batching() || together.len() == MAX_INLINE_MAILBOXES {
                 true => self.requeue(ReadyMailbox::Peer(mailbox)),
                 false => together.push(ReadyMailbox::Peer(mailbox)),
             }
@@ -287,7 +286,7 @@ impl<E: Engine> Router<E> {
         ReadyMailbox::Store(self.shared.store.clone())
     }
 
-    /// Puts a claimed mailbox into the ready queue. A store that stops no longer reads it.
+    /// Puts a claimed mailbox into the ready queue. During shutdown, the queue is no longer read.
     pub fn requeue(&self, ready: ReadyMailbox<E>) {
         let _ = self.shared.ready.send(ready);
     }
@@ -433,7 +432,7 @@ impl<E: Engine> Router<E> {
 
     /// Reports the result of sending a snapshot. The transport must call it once for each snapshot.
     pub fn snapshot_status(&self, region_id: u64, to_peer: u64, ok: bool) {
-        // A region that is gone meanwhile no longer cares.
+        // Delivery fails only if the peer is gone, which is harmless.
         let _ = self.deliver(region_id, PeerMessage::SnapshotStatus { to_peer, ok });
     }
 
@@ -459,7 +458,7 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// One tick of the clock for the store and its peers.
+    /// Ticks the store and its peers.
     pub fn tick(&self) {
         ext::watchdog::expire_waits(self);
         self.tick_mailboxes();
@@ -475,14 +474,14 @@ impl<E: Engine> Router<E> {
         self.notify_together(due);
     }
 
-    /// Asks `pollers` pollers to stop once they have come to this point of the ready queue.
+    /// Makes `pollers` pollers stop when they reach the current end of the ready queue.
     pub fn stop(&self, pollers: usize) {
         for _ in 0..pollers {
             self.requeue(ReadyMailbox::Stop);
         }
     }
 
-    /// Lets go of all peers, and with them of the callbacks that still wait. Only after the pollers have stopped.
+    /// Drops all peers, and with them their pending callbacks. Call it only after the pollers have stopped.
     pub fn clear(&self) {
         self.leases().stop();
         self.awake().clear();
@@ -494,12 +493,12 @@ impl<E: Engine> Router<E> {
         self.peers().keys().copied().collect()
     }
 
-    /// What the peers last published about themselves, ordered by region id. At most one tick old.
+    /// The last published status of each peer, ordered by region id. At most one tick old.
     pub fn statuses(&self) -> Vec<PeerStatus> {
         self.statuses_mut().values().cloned().collect()
     }
 
-    /// Publishes what a peer has to say about itself.
+    /// Publishes a peer's status.
     pub fn publish(&self, status: PeerStatus) {
         self.statuses_mut().insert(status.region.id, status);
     }
@@ -512,7 +511,7 @@ impl<E: Engine> Router<E> {
         &self.shared.ext
     }
 
-    /// Counters of the store.
+    /// The store's metrics.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.shared.metrics
     }

@@ -33,29 +33,29 @@ pub use crate::compat::Applied;
 /// Called when a peer has transferred its leadership; dropped if the peer is destroyed.
 pub type HandedOver = Box<dyn FnOnce() + Send>;
 
-/// What comes into the mailbox of a peer.
+/// A message in a peer's mailbox.
 pub enum PeerMessage<S> {
-    /// From a peer of the same region on another store.
+    /// A Raft message from a peer of the same region on another store.
     Raft(Box<RaftMessage>),
     /// A Raft message with a snapshot and its files.
     Snapshot(Box<ReceivedSnapshot>),
     /// A write in its released form. The router sends its writes with their ids.
     #[cfg(not(without_compat))]
     Write(WriteCommand),
-    /// From a client.
+    /// A client's linearizable read.
     Read(ReadCommand<S>),
-    /// From a client that accepts any replica.
+    /// A client's read that any replica may serve.
     ReplicaRead {
         /// The read.
         command: ReadCommand<S>,
         /// The timestamp at which a transaction reads, or 0.
         ts: u64,
     },
-    /// From an operator, or from the scheduler.
+    /// An admin command, from an administrator or the scheduler.
     Admin(Box<AdminCommand>),
     /// From the log writer: all `Ready`s up to this number are on disk.
     Persisted {
-        /// Number of the last of them.
+        /// The number of the last durable `Ready`.
         ready: u64,
     },
     /// A report of the apply worker in its released form.
@@ -76,9 +76,9 @@ pub enum PeerMessage<S> {
         /// The response.
         ids: SplitIds,
     },
-    /// From the scheduler: the region as it knows it.
+    /// From the scheduler: its record of the region.
     RegionKnown(Box<KnownRegion>),
-    /// From a subscriber to the region's writes.
+    /// From a subscriber to the region's writes: the events that it needs.
     Follow(Interest),
     /// From the driver, before a shutdown: transfer leadership.
     HandOver(HandedOver),
@@ -86,33 +86,33 @@ pub enum PeerMessage<S> {
     Damaged {
         /// The peer whose data it is; 0 if that is not known.
         peer_id: u64,
-        /// What the engine said.
+        /// The engine's error message.
         reason: String,
     },
-    /// From the peer of a region that was split: this is its part.
+    /// From the peer of a region that was split: the new region for this uninitialised peer.
     SplitOff {
         /// The region.
         region: Arc<Region>,
-        /// Whether to stand for election at once.
+        /// Whether to start an election at once.
         campaign: bool,
     },
-    /// From a background worker: the snapshot that this ticket asked for, or nothing if it could not be made.
+    /// From a background worker: the snapshot requested with this ticket, or `None` if it could not be generated.
     SnapshotGenerated {
         /// The ticket.
         ticket: Ticket,
         /// The snapshot.
         snapshot: Option<Box<Snapshot>>,
     },
-    /// From a background worker: the data of the region is that of the snapshot.
+    /// From a background worker: the result of replacing the region's data with the snapshot's.
     SnapshotRestored {
         /// The snapshot.
         id: SnapshotId,
         /// False if its SST files are corrupted, which leaves neither the old data nor the new.
         ok: bool,
     },
-    /// From the transport: how sending a snapshot went.
+    /// From the transport: the result of sending a snapshot.
     SnapshotStatus {
-        /// The peer it was for.
+        /// The receiving peer.
         to_peer: u64,
         /// Whether it has arrived.
         ok: bool,
@@ -126,7 +126,7 @@ pub enum PeerMessage<S> {
     Neighbour {
         /// That store.
         store_id: u64,
-        /// False if it is silent, has restarted, or is another store that has lost the scheduler.
+        /// False if it is unresponsive, has restarted, or is another store that cannot reach the scheduler.
         lives: bool,
     },
 }
@@ -162,7 +162,7 @@ impl<S> PeerMessage<S> {
 }
 
 impl<S> Mail<PeerMessage<S>> {
-    /// See [`PeerMessage::refuse`].
+    /// Discards the mail. A client's callback gets `reason`.
     pub(crate) fn refuse(self, reason: Refusal) {
         match self {
             Mail::Message(message) => message.refuse(reason),
@@ -172,12 +172,12 @@ impl<S> Mail<PeerMessage<S>> {
     }
 }
 
-/// A write on its way from the router to its proposal.
+/// A write that the router has accepted, and that is not yet proposed.
 pub(crate) struct QueuedWrite {
     pub command: WriteCommand,
     /// The size of the request.
     pub bytes: usize,
-    /// The id that the client gave it, by which the apply worker recognises a repetition.
+    /// The client's id for the write, by which the apply worker detects a duplicate.
     pub id: Option<WriteId>,
     /// Only for the store's own deletion of expired keys: the condition under which they may be deleted.
     pub expiry: Option<ext::expiry::Condition>,
@@ -191,9 +191,9 @@ impl QueuedWrite {
     }
 }
 
-/// What comes into the mailbox of the store itself.
+/// A message in the store's own mailbox.
 pub enum StoreMessage {
-    /// A raft message for a region of which the store has no peer.
+    /// A Raft message for a region that has no peer on this store.
     Raft(Box<RaftMessage>),
     /// From the scheduler: its record of a region whose replica here is unavailable.
     RegionKnown(Box<Region>),
@@ -202,10 +202,10 @@ pub enum StoreMessage {
 /// The result of a split check.
 #[derive(Clone, Debug)]
 pub struct SplitChecked {
-    /// Its number among those of the peer.
+    /// The peer's sequence number of the scan.
     pub walk: u64,
-    /// What it was for.
+    /// The policy that chose the split keys.
     pub policy: CutPolicy,
-    /// What it found.
+    /// The region's size and split keys.
     pub found: Checked,
 }

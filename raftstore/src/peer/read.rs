@@ -26,7 +26,7 @@ use crate::{
 
 /// The limit on a region's rounds in flight. Further reads share the next one.
 const MAX_ROUNDS: usize = 4;
-/// Reads of a region that may wait for a round.
+/// The limit on a region's reads that wait for a round.
 const MAX_WAITING: usize = 8192;
 
 /// The context of a ReadIndex request, which its response returns.
@@ -144,7 +144,7 @@ impl<E: Engine> Peer<E> {
         self.admit_read(checked, command, 0);
     }
 
-    /// A read that was checked waits for the next round.
+    /// Queues a read for the next round. Rejects it if it failed its checks or the queue is full.
     pub(crate) fn admit_read(&mut self, checked: Result<(), Refusal>, command: ReadCommand<E::Snapshot>, ts: u64) {
         let admitted = checked.and_then(|()| match self.reads.waiting.len() {
             0..MAX_WAITING => Ok(()),
@@ -183,7 +183,7 @@ impl<E: Engine> Peer<E> {
         self.reads.rounds.push_back(ReadRound { context, index: None, started, sent, reads });
     }
 
-    /// A quorum, or the leader itself, has confirmed that it leads, for the rounds of these contexts.
+    /// Records the read index of each round for which leadership is confirmed.
     pub(crate) fn on_read_states(&mut self, states: Vec<ReadState>) {
         for state in states {
             let Some(ReadContext { round: id, .. }) = ReadContext::decode(&state.request_ctx) else { continue };
@@ -269,8 +269,8 @@ mod tests {
     fn a_read_context_is_decoded_as_it_was_encoded() {
         let context = ReadContext { round: 7, ts: u64::MAX - 1 };
         assert_eq!(ReadContext::decode(&context.encode()), Some(context));
-        for strange in [&[][..], &[0; 8], &[0; 17]] {
-            assert_eq!(ReadContext::decode(strange), None);
+        for malformed in [&[][..], &[0; 8], &[0; 17]] {
+            assert_eq!(ReadContext::decode(malformed), None);
         }
     }
 }

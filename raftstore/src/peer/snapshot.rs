@@ -5,9 +5,9 @@
 //! 1. The peer checks it against the region, reserves its range and gives it to raft-core.
 //! 2. After all earlier entries are applied, the log writer syncs the state `Applying` and then deletes the log.
 //! 3. A background worker replaces the data.
-//! 4. The peer tells raft-core that the snapshot is durable, and responds to the leader.
+//! 4. The peer reports to raft-core that the snapshot is durable, and responds to the leader.
 //!
-//! Until step 4, raft-core starts no election, and neither appends nor hands out entries (R-SNAP-ONE). The leader keeps
+//! Until step 4, raft-core starts no election, and neither appends nor returns entries (R-SNAP-ONE). The leader keeps
 //! the entries after the snapshot while it waits for the response.
 //!
 //! The peer owns the snapshot's SST files until the worker takes them. Dropping an unused snapshot deletes them.

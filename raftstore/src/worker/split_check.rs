@@ -22,7 +22,7 @@ impl<E: Engine> Worker<E> {
             Err(error) => return ext::recovery::on_scan_error(&self.router, region.id, error),
         };
         let checked = SplitChecked { walk: *scan, policy: *policy, found };
-        // A region that is gone meanwhile no longer cares.
+        // Delivery fails only if the peer is gone, which is harmless.
         let _ = self.router.deliver(region.id, PeerMessage::SplitChecked(checked));
         Ok(())
     }

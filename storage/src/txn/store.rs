@@ -132,7 +132,7 @@ impl<S: AnyStorage> TxnStore<S> {
     /// Takes a snapshot for a command that only reads, which can then be executed on any thread.
     ///
     /// # Errors
-    /// For [`respond`](Self::respond), here and from [`Prepared::execute`].
+    /// Errors from here and from [`Prepared::execute`] are meant to be passed to [`respond`](Self::respond).
     pub async fn prepare<C: AnyCommand>(&self, ctx: &Context, command: C) -> Result<Prepared<C, S::Reader>> {
         assert!(!C::KIND.writes(), "a command that writes needs its latches");
         command.validate(ctx)?;

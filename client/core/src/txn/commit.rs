@@ -2,7 +2,7 @@
 //!
 //! 1. Prewrite locks every key, with its new value in the lock.
 //! 2. The commit of the primary key commits the transaction.
-//! 3. The secondary keys follow in the background. If the client dies first, whoever meets a lock resolves it.
+//! 3. The secondary keys are committed in the background. If the client dies first, other clients resolve the locks.
 //!
 //! With async commit the last prewrite commits the transaction. One-phase commit leaves no locks at all.
 //!
@@ -31,10 +31,10 @@ use crate::oversize::Largest;
 use crate::sender::{Item, REQUEST_BYTES};
 
 /// The most keys, and bytes of keys, of an async commit: the primary lock lists all of them.
-const MOST_PROMISED: (usize, usize) = (256, 4 << 10);
+const ASYNC_COMMIT_LIMITS: (usize, usize) = (256, 4 << 10);
 /// A prewrite of more keys may outlast the locks' time to live, and needs heartbeats.
 const MANY_KEYS: usize = 2_000;
-/// The most time that an async commit keeps for learning its outcome after an interrupted prewrite.
+/// The maximum time that an async commit reserves for learning its outcome after an interrupted prewrite.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// How a prewrite ended.
@@ -42,16 +42,17 @@ enum Prewritten {
     /// All keys are locked; the commit of the primary key decides.
     Locked,
     /// Async commit: committed at this timestamp, with the keys still locked.
-    Promised(u64),
+    AsyncCommitted(u64),
     /// One-phase commit: committed at this timestamp.
     Committed(u64),
     /// The call fails with this error. Unless that is `Undetermined`, the transaction can never commit.
     Rejected(Error),
-    /// The same, by a write conflict of an optimistic one-phase commit that was sent only once. It has left no lock.
+    /// Like `Rejected`, for a write conflict of an optimistic one-phase commit that was sent only once. No lock
+    /// remains.
     Lost(Error),
 }
 
-/// Whether a request that has failed with `error` may take effect all the same.
+/// Whether a request that has failed with `error` may still take effect.
 fn may_have_applied(error: &Error, budget: &Budget) -> bool {
     budget.is_in_doubt || !matches!(error, Error::TimedOut { .. } | Error::Conflict { .. })
 }
@@ -115,19 +116,19 @@ impl<C: Cluster> Transaction<C> {
         if mutations.len() > MANY_KEYS || mutations.iter().map(Item::size).sum::<usize>() > REQUEST_BYTES {
             self.stay_alive();
         }
-        let may_promise = self.may_promise();
-        let min_commit_ts = match may_promise {
+        let is_async = self.can_use_async_commit();
+        let min_commit_ts = match is_async {
             // After every commit that was acknowledged before, even if the stores of these keys have not seen it.
             true => self.sender().timestamp(budget).await? + 1,
             // Any value lets readers push the commit timestamp, and pass the locks instead of waiting.
             false => self.start_ts().max(self.for_update_ts) + 1,
         };
-        if may_promise {
+        if is_async {
             budget.reserve = SETTLE_TIME.min(budget.left(self.sender().cluster().now()) / 4);
         }
         // Even a small prewrite may wait for longer than its locks live.
         let (prewritten, _heartbeats) = {
-            let mut prewrite = pin!(self.prewrite(mutations, min_commit_ts, may_promise, budget));
+            let mut prewrite = pin!(self.prewrite(mutations, min_commit_ts, is_async, budget));
             match before(&**self.sender().cluster(), HEARTBEAT_INTERVAL, prewrite.as_mut()).await {
                 Some(prewritten) => (prewritten, None),
                 None => {
@@ -138,11 +139,11 @@ impl<C: Cluster> Transaction<C> {
         };
         budget.reserve = Duration::ZERO;
         let prewritten = match prewritten {
-            Ok(Prewritten::Rejected(error)) if may_promise && budget.is_in_doubt => {
+            Ok(Prewritten::Rejected(error)) if is_async && budget.is_in_doubt => {
                 Prewritten::Rejected(self.unless_collected(error, budget).await)
             }
             Ok(prewritten) => prewritten,
-            Err(error) if may_promise && may_have_applied(&error, budget) => {
+            Err(error) if is_async && may_have_applied(&error, budget) => {
                 self.settle_interrupted(error, budget).await?
             }
             Err(error) => Prewritten::Rejected(error),
@@ -154,7 +155,7 @@ impl<C: Cluster> Transaction<C> {
                 Err(error)
             }
             Prewritten::Committed(commit_ts) => Ok(commit_ts),
-            Prewritten::Promised(commit_ts) => {
+            Prewritten::AsyncCommitted(commit_ts) => {
                 self.commit_rest(commit_ts, None);
                 Ok(commit_ts)
             }
@@ -166,10 +167,10 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    fn may_promise(&self) -> bool {
-        let (most_keys, most_bytes) = MOST_PROMISED;
+    fn can_use_async_commit(&self) -> bool {
+        let (max_keys, max_bytes) = ASYNC_COMMIT_LIMITS;
         let bytes = || self.buffer.keys().map(Bytes::len).sum::<usize>();
-        self.mode.may_promise && self.buffer.len() <= most_keys && bytes() <= most_bytes
+        self.mode.may_promise && self.buffer.len() <= max_keys && bytes() <= max_bytes
     }
 
     /// After an error, any request may still reach its store.
@@ -177,22 +178,22 @@ impl<C: Cluster> Transaction<C> {
         &self,
         mut left: Vec<WithPrimary>,
         min_commit_ts: u64,
-        may_promise: bool,
+        is_async: bool,
         budget: &mut Budget,
     ) -> Result<Prewritten> {
-        let (mut one_pc_commit_ts, mut promises) = (0, Vec::new());
+        let (mut one_pc_commit_ts, mut min_commits) = (0, Vec::new());
         while !left.is_empty() {
             let mut locks = Vec::new();
-            let request = |part: &[WithPrimary]| self.prewrite_request(part, min_commit_ts, may_promise);
-            for (part, answer) in self.sender().ask_all(std::mem::take(&mut left), request, budget).await? {
-                if answer.errors.is_empty() {
-                    one_pc_commit_ts = answer.one_pc_commit_ts.max(one_pc_commit_ts);
-                    promises.push(answer.min_commit_ts);
+            let request = |part: &[WithPrimary]| self.prewrite_request(part, min_commit_ts, is_async);
+            for (part, response) in self.sender().ask_all(std::mem::take(&mut left), request, budget).await? {
+                if response.errors.is_empty() {
+                    one_pc_commit_ts = response.one_pc_commit_ts.max(one_pc_commit_ts);
+                    min_commits.push(response.min_commit_ts);
                     continue;
                 }
-                let is_whole = may_promise && part.len() == self.buffer.len();
+                let is_whole = is_async && part.len() == self.buffer.len();
                 let is_alone = is_whole && self.for_update_ts == 0 && !budget.is_retry && !budget.is_in_doubt;
-                for mut error in answer.errors {
+                for mut error in response.errors {
                     match error.locked.take() {
                         Some(lock) => locks.push(lock),
                         None if error.conflict.is_some() && is_alone => {
@@ -203,20 +204,22 @@ impl<C: Cluster> Transaction<C> {
                 }
                 left.extend(part);
             }
-            let may_hold_locks = !promises.is_empty() || budget.is_in_doubt;
+            let may_hold_locks = !min_commits.is_empty() || budget.is_in_doubt;
             if !locks.is_empty() {
-                self.make_way(locks, may_hold_locks, budget).await?;
+                self.resolve_blockers(locks, may_hold_locks, budget).await?;
             }
         }
         Ok(match one_pc_commit_ts {
             1.. => Prewritten::Committed(one_pc_commit_ts),
-            0 if may_promise && !promises.contains(&0) => Prewritten::Promised(promises.into_iter().fold(0, u64::max)),
+            0 if is_async && !min_commits.contains(&0) => {
+                Prewritten::AsyncCommitted(min_commits.into_iter().fold(0, u64::max))
+            }
             0 => Prewritten::Locked,
         })
     }
 
-    /// Removes the locks in a prewrite's way, or waits for them, or fails if that wait could be part of a cycle.
-    async fn make_way(&self, locks: Vec<LockInfo>, may_hold_locks: bool, budget: &mut Budget) -> Result<()> {
+    /// Resolves the locks that block a prewrite, or waits for them, or fails if that wait could be part of a cycle.
+    async fn resolve_blockers(&self, locks: Vec<LockInfo>, may_hold_locks: bool, budget: &mut Budget) -> Result<()> {
         let blockers = self.sender().check_blockers(locks, None, budget).await?;
         let is_unordered = |lock: &&LockInfo| lock.lock_version > self.start_ts() || is_pessimistic(lock);
         let unordered = blockers.iter().filter(|it| !it.is_decided()).map(|it| &it.locks[0]).find(is_unordered);
@@ -235,9 +238,9 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    fn prewrite_request(&self, part: &[WithPrimary], min_commit_ts: u64, may_promise: bool) -> PrewriteRequest {
+    fn prewrite_request(&self, part: &[WithPrimary], min_commit_ts: u64, is_async: bool) -> PrewriteRequest {
         let primary = self.primary.clone().unwrap_or_default();
-        let lists_secondaries = may_promise && part.iter().any(|item| item.mutation.key == primary);
+        let lists_secondaries = is_async && part.iter().any(|item| item.mutation.key == primary);
         let secondaries = match lists_secondaries {
             true => self.buffer.keys().filter(|key| **key != primary).cloned().collect(),
             false => Vec::new(),
@@ -255,8 +258,8 @@ impl<C: Cluster> Transaction<C> {
             txn_size: self.buffer.len() as u64,
             for_update_ts: self.for_update_ts,
             min_commit_ts,
-            use_async_commit: may_promise,
-            try_one_pc: may_promise && part.len() == self.buffer.len(),
+            use_async_commit: is_async,
+            try_one_pc: is_async && part.len() == self.buffer.len(),
             assertion_level: if asserts { AssertionLevel::Strict } else { AssertionLevel::Off } as i32,
             ..Default::default()
         }
@@ -268,7 +271,7 @@ impl<C: Cluster> Transaction<C> {
         let mut budget = call.rest(&**self.sender().cluster());
         let all = self.buffer.keys().cloned().collect();
         match self.sender().fate_by_keys(self.start_ts(), all, 0, &mut budget).await {
-            Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::Promised(commit_ts)),
+            Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::AsyncCommitted(commit_ts)),
             Ok(_) => Ok(Prewritten::Rejected(self.unless_collected(error, call).await)),
             Err(_) => Err(error.into_undetermined()),
         }

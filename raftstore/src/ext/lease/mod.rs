@@ -62,11 +62,11 @@ pub struct Lease {
     region: Arc<metapb::Region>,
     peer: metapb::Peer,
     term: u64,
-    /// By the store's clock; 0 once it has ended.
+    /// The expiry time, by the store's clock; 0 once the lease has ended.
     until: AtomicU64,
     /// Whether a read has used it since its peer last checked.
     used: AtomicBool,
-    /// How many have read under it since its peer last reported to the scheduler.
+    /// The number of reads under this lease since its peer's last region heartbeat.
     reads: AtomicU64,
 }
 
@@ -114,7 +114,7 @@ impl Lease {
         now < self.until.load(Ordering::Acquire)
     }
 
-    /// Writes only if there is something new: all threads share this place.
+    /// Marks the lease as used. It writes only on a change, because all threads share this cache line.
     fn note_use(&self) {
         if !self.is_used() {
             self.used.store(true, Ordering::Relaxed);
@@ -122,9 +122,9 @@ impl Lease {
     }
 
     /// Whether the request matches this peer, term and region. If not, the peer itself returns the error.
-    fn suits(&self, header: &RequestHeader) -> bool {
-        let (asked, own) = (&header.peer, &self.peer);
-        (asked.store_id == 0 || (asked.store_id, asked.id) == (own.store_id, own.id))
+    fn matches(&self, header: &RequestHeader) -> bool {
+        let (target, own) = (&header.peer, &self.peer);
+        (target.store_id == 0 || (target.store_id, target.id) == (own.store_id, own.id))
             && (header.term == 0 || header.term == self.term)
             && EpochRule::DATA.check(&self.region, &header.epoch).is_ok()
             && flashback::check(&self.region, header.flashback).is_ok()
@@ -147,7 +147,7 @@ impl<E: Engine> Readable<E> {
             metrics.reads_without_lease.inc();
             return None;
         };
-        if !lease.suits(header) {
+        if !lease.matches(header) {
             metrics.reads_not_for_the_lease.inc();
             return None;
         }
@@ -170,7 +170,7 @@ struct Timing {
     grant: Bytes,
 }
 
-/// What readers of a store share.
+/// The lease state that all readers of a store share.
 pub struct Leases<E: Engine> {
     /// Replaced as a whole when a lease is opened or closed. `None` once the store has stopped.
     readable: ArcSwapOption<Readable<E>>,
@@ -182,7 +182,7 @@ pub struct Leases<E: Engine> {
     metrics: Arc<Metrics>,
 }
 
-/// A read that has its snapshot. It counts only if the lease is still good.
+/// A read that has taken its snapshot. It may be served only if the lease is still valid.
 pub struct LocalRead<S> {
     lease: Arc<Lease>,
     snapshot: S,
@@ -207,8 +207,8 @@ impl<E: Engine> Leases<E> {
         self.start(clock, config.lease(tick));
     }
 
-    /// From now on leaders of this store have leases of this length ([`Config::lease`]). Without
-    /// this call, and without any length, they have none. A second call changes nothing.
+    /// Enables leases of this length ([`Config::lease`]) for the store's leaders. Without this call, or with a zero
+    /// length, they have none. A second call changes nothing.
     pub fn start(&self, clock: Arc<dyn Clock>, length: Duration) {
         let _ = self.clock.set(clock.clone());
         if !length.is_zero() {
@@ -319,7 +319,7 @@ impl<E: Engine> Leases<E> {
     /// Reads the local replica, whether or not it leads, and however stale it is.
     ///
     /// # Errors
-    /// The engine's; inside, why the region cannot be read here.
+    /// The outer error is the engine's. The inner one is the reason why the region cannot be read here.
     pub fn read_own(&self, header: &RequestHeader) -> Result<Result<RegionSnapshot<E::Snapshot>, Refusal>> {
         let region_id = header.region_id;
         let gone = Refusal::RegionNotFound { region_id };
@@ -330,12 +330,12 @@ impl<E: Engine> Leases<E> {
         Ok(checked.map(|()| RegionSnapshot { snapshot, region: Arc::new(region), term: 0 }))
     }
 
-    /// A view for reads that have come.
+    /// A view for the reads that have already arrived.
     pub fn view(&self) -> View<E> {
         View { readable: self.readable.load_full(), snapshot: OnceLock::new() }
     }
 
-    /// The first half of a read: a lease that suits the request, and the snapshot.
+    /// The first half of a read: finds a lease that matches the request, and takes the snapshot.
     pub fn begin(&self, header: &RequestHeader) -> Option<LocalRead<E::Snapshot>> {
         let readable = self.readable.load();
         let readable = readable.as_ref()?;

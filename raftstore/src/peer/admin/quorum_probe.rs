@@ -29,7 +29,7 @@ pub(crate) struct QuorumProbe {
     pub(crate) command: AdminCommand,
     /// The region after the change.
     next: Region,
-    /// The other members that have not responded. A peer that the change creates cannot be asked.
+    /// The other members that have not responded. A peer that the change creates cannot be probed.
     silent: Vec<u64>,
     /// The tick at which the change is rejected.
     deadline: u64,

@@ -1,8 +1,8 @@
 //! A peer's part in a split, from the size check to the new peers.
 //!
-//! 1. A background scan finds that the region is too large, or the leader is asked to split it.
-//! 2. The leader requests ids from the scheduler, and keeps serving. The ids must exceed all that this store knew when
-//!    it asked. Otherwise the scheduler has lost state, for example by a restore from a backup, and is reusing ids.
+//! 1. A background scan finds that the region is too large, or the leader receives a split request.
+//! 2. The leader requests ids from the scheduler, and keeps serving. The ids must exceed all that this store knew at
+//!    that time. Otherwise the scheduler has lost state, for example by a restore from a backup, and is reusing ids.
 //! 3. The leader proposes the split, unless the epoch has changed since it requested the ids.
 //! 4. The apply worker writes the states of all parts in one synced batch. On the event (see `events.rs`), each peer
 //!    shrinks its region and creates the peers of the other parts. The leader makes them start elections at once, and
@@ -50,11 +50,11 @@ struct PendingSplit {
     request: BatchSplitRequest,
     waiting: Waiting,
     deadline: u64,
-    /// The largest id that the store knew when it asked.
+    /// The largest id that the store knew at the time of the request.
     known_id: u64,
 }
 
-/// What a peer remembers about splits.
+/// A peer's split state.
 #[derive(Default)]
 pub(crate) struct Splits {
     pub(crate) size: RegionSize,

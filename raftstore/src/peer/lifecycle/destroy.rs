@@ -85,7 +85,7 @@ impl<E: Engine> Peer<E> {
         self.membership.lifecycle == Lifecycle::Gone
     }
 
-    /// Does the peer still take part in its region?
+    /// Whether the peer still takes part in its region.
     pub fn is_serving(&self) -> bool {
         self.membership.lifecycle == Lifecycle::Serving
     }
@@ -280,8 +280,8 @@ impl<E: Engine> Peer<E> {
         // A leader's last message to a removed peer carries the `conf_ver` of the removal. An uninitialised peer
         // records it without learning of the removal, so for that peer an equal `conf_ver` is evidence too.
         let own = self.known_conf_ver();
-        let says_more = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
-        let is_removed = says_more && region.peers.iter().all(|peer| peer.id != self.peer.id);
+        let is_evidence = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
+        let is_removed = is_evidence && region.peers.iter().all(|peer| peer.id != self.peer.id);
         // The result is `is_removed`, unless an extension overrules it.
         if hooks::on_region_known(self, known, is_removed, effects) {
             self.start_destroy("the scheduler reported its removal", effects);

@@ -24,7 +24,7 @@ pub struct PeerStatus {
     pub peer: metapb::Peer,
     /// Its role.
     pub role: Role,
-    /// The leader as far as it knows.
+    /// The leader, if known.
     pub leader: Option<metapb::Peer>,
     /// Its term.
     pub term: u64,
@@ -90,7 +90,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Peers that cannot go on from the log as it is, and have not got a snapshot yet.
+    /// The peers that need a snapshot, because the entries that they lack are compacted.
     fn pending_peers(&self) -> Vec<metapb::Peer> {
         let truncated = self.node.store().truncated().index;
         let lags = |peer: &&metapb::Peer| {
@@ -105,12 +105,12 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let pending = self.pending_peers();
-        if self.lagging.iter().any(|told| pending.iter().all(|peer| peer.id != *told)) {
+        if self.lagging.iter().any(|id| pending.iter().all(|peer| peer.id != *id)) {
             effects.heartbeats.push(self.heartbeat());
         }
     }
 
-    /// The leader's report about the region.
+    /// Builds the leader's region heartbeat.
     pub(crate) fn heartbeat(&mut self) -> pdpb::RegionHeartbeatRequest {
         let (approximate_size, approximate_keys) = self.approximate_size();
         let pending_peers = self.pending_peers();

@@ -120,19 +120,19 @@ mod tests {
     #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     #[test]
     fn whoever_waits_for_what_a_snapshot_covers_is_not_told_that_it_is_lost() {
-        let (told, answers) = mpsc::channel();
+        let (sender, results) = mpsc::channel();
         let proposal = |index: u64, term: u64| {
-            let told = told.clone();
-            let answer = move |result: Result<_, Refusal>| {
-                told.send((index, result.err().map(|refusal| refusal.is_retryable()))).unwrap();
+            let sender = sender.clone();
+            let callback = move |result: Result<_, Refusal>| {
+                sender.send((index, result.err().map(|refusal| refusal.is_retryable()))).unwrap();
             };
-            Proposal { index, term, waiting: Waiting::Writes(vec![Box::new(answer)]) }
+            Proposal { index, term, waiting: Waiting::Writes(vec![Box::new(callback)]) }
         };
         let proposed =
             [(4, 2), (5, 2), (6, 2), (7, 3)].into_iter().map(|(index, term)| proposal(index, term)).collect();
         let mut proposals = Proposals { proposed, ..Proposals::default() };
         proposals.fail_covered(SnapshotId { region_id: 1, term: 3, index: 5 });
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [(4, Some(false)), (5, Some(false)), (6, Some(true))]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [(4, Some(false)), (5, Some(false)), (6, Some(true))]);
         assert_eq!(proposals.proposed.iter().map(|proposal| proposal.index).collect::<Vec<_>>(), [7]);
     }
 }

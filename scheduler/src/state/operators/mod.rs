@@ -166,7 +166,7 @@ impl Author {
     }
 }
 
-/// One operator. The ids of peers are fixed when it is made.
+/// One operator. The peer ids are fixed when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
     /// Its goal.
@@ -177,9 +177,9 @@ pub struct Operator {
     pub why: String,
     /// Whether it runs, or how it ended.
     pub status: OperatorStatus,
-    /// When it was begun, in milliseconds since 1970.
+    /// When it started, in milliseconds since the Unix epoch.
     pub begun_ms: u64,
-    /// When it ended; 0 = it has not.
+    /// When it ended, or 0 while it runs.
     pub ended_ms: u64,
     /// The target store of the current leader transfer, and when that was first dispatched.
     pub(crate) transfer: (u64, u64),
@@ -187,7 +187,7 @@ pub struct Operator {
     pub(super) new_peer: u64,
     /// The id of the peer to remove, or 0.
     pub(crate) old_peer: u64,
-    /// The region's version when it was begun.
+    /// The region's version when the operator started.
     pub(crate) version: u64,
     /// The split keys; empty to split in the middle.
     pub(super) split_keys: Vec<Bytes>,
@@ -217,7 +217,7 @@ pub enum Step {
 }
 
 impl Operator {
-    /// How long it has taken so far, or in all.
+    /// The time that it has run so far, or its total duration if it has ended.
     pub fn duration_ms(&self, now_ms: u64) -> u64 {
         let end = if self.status == OperatorStatus::Running { now_ms } else { self.ended_ms };
         end.saturating_sub(self.begun_ms)
