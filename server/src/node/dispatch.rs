@@ -1,9 +1,10 @@
-//! Which of the gRPC services of a store gets a request, and what every response goes through.
+//! Dispatches each request to one of the store's gRPC services, and charges it to a memory quota.
 //!
-//! tonic's own router is made for many services: it parses and matches the path with a general routing tree and boxes bodies on
-//! the way, which shows at tens of thousands of requests a second. Here one comparison decides.
+//! tonic's router is built for many services: it matches the path against a general routing tree and boxes the bodies,
+//! which is measurable at tens of thousands of requests per second. Here a few string comparisons decide.
 //!
-//! What clients and other stores send counts from here on (see [`crate::service::requests`]).
+//! The memory of a request from a client or another store is charged from here on (see [`crate::service::requests`]).
+//! The memory of a response stays charged until HTTP/2 has written it (see [`Unsent`]).
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
@@ -20,21 +21,22 @@ use super::forwarding::{self, Forwarder};
 use crate::service::answers::Unsent;
 use crate::service::requests::{MOST_PARTS, RequestMemory, RequestRoom, client};
 
-/// Paths of the health service begin with this; all others go to the store's service, which refuses those that it does not know.
+/// Path prefix of the health service. A path without a known prefix goes to the store's service, which rejects unknown
+/// methods.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 
-/// Paths of the service that only stores call.
+/// Path prefix of the deadlock detector, which only stores call.
 const DEADLOCK: &str = "/deadlock.Deadlock/";
 
-/// Paths of the change feeds.
+/// Path prefix of the change feeds.
 const CHANGES: &str = "/cdcpb.ChangeData/";
 
-/// Paths of the consistency check.
+/// Path prefix of the consistency check.
 const CHECKS: &str = "/checkpb.Consistency/";
 
-/// A second name of most of the store's service, and the methods that are others there.
+/// TinySQL's alias for the store's service, and the methods that differ under that alias.
 const TINYSQL: &str = "/tinykvpb.TinyKv/";
-const OTHERS: [&str; 2] = ["KvPrewrite", "KvCheckTxnStatus"];
+const TINYSQL_METHODS: [&str; 2] = ["KvPrewrite", "KvCheckTxnStatus"];
 
 /// Streams that only stores open.
 const BETWEEN_STORES: [&str; 3] = ["/tikvpb.Tikv/BatchRaft", "/tikvpb.Tikv/Raft", "/tikvpb.Tikv/Snapshot"];
@@ -42,14 +44,14 @@ const BETWEEN_STORES: [&str; 3] = ["/tikvpb.Tikv/BatchRaft", "/tikvpb.Tikv/Raft"
 /// Calls whose failure makes a store or a transaction look dead.
 const LIVENESS: [&str; 2] = ["/grpc.health.v1.Health/Check", "/tikvpb.Tikv/KvTxnHeartBeat"];
 
-/// A service whose type nobody needs to know any more. The server around it is compiled once, and not for each kind of store.
+/// A type-erased service, so that the server around it is compiled once instead of once per kind of store.
 #[derive(Clone)]
 pub(super) struct AnyService(Arc<dyn Fn(http::Request<Body>) -> Response + Send + Sync>);
 
 type Response = BoxFuture<http::Response<Body>, Infallible>;
 
 impl AnyService {
-    /// A generated service; these are always ready.
+    /// Wraps a generated service. Those are always ready, so `poll_ready` is never called.
     pub(super) fn new<S>(service: S) -> Self
     where
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible, Future = Response>,
@@ -63,31 +65,29 @@ impl AnyService {
     }
 }
 
-/// The store's service and the health service on one port.
+/// All gRPC services of a store, on one port.
 #[derive(Clone)]
 pub(super) struct Dispatch {
     pub tikv: AnyService,
     pub health: AnyService,
-    /// What TinySQL calls in its own way.
+    /// Serves [`TINYSQL_METHODS`].
     pub tinysql: AnyService,
-    /// Of a member of a cluster.
+    /// `None` in a standalone store, as are `changes`, `checks` and `forwarder`.
     pub deadlock: Option<AnyService>,
-    /// The same.
     pub changes: Option<AnyService>,
-    /// The same.
     pub checks: Option<AnyService>,
-    /// The same.
     pub forwarder: Option<Arc<Forwarder>>,
+    /// The memory quota for requests from clients.
     pub requests: Arc<RequestMemory>,
-    /// The same for what other stores send.
+    /// The memory quota for requests from other stores.
     pub stores: Arc<RequestMemory>,
-    /// For [`LIVENESS`] and consistency checks, while `requests` is scarce.
+    /// The memory quota for [`LIVENESS`] calls and consistency checks while `requests` is nearly exhausted.
     pub reserve: Arc<RequestMemory>,
     pub connections: Connections,
 }
 
 impl Dispatch {
-    /// The service that takes a request which only another store makes; `None` if clients make it, too.
+    /// The service for a request that only stores send; `None` if clients send it too.
     fn between_stores(&self, path: &str) -> Option<&AnyService> {
         let deadlock = self.deadlock.as_ref().filter(|_| path.starts_with(DEADLOCK));
         deadlock.or_else(|| BETWEEN_STORES.contains(&path).then_some(&self.tikv))
@@ -102,7 +102,7 @@ impl Dispatch {
             };
             Ok(forwarded.unwrap_or_else(Status::into_http))
         });
-        Reply { response, room: None }
+        Reply { response, quota: None }
     }
 }
 
@@ -130,37 +130,37 @@ impl Service<http::Request<Body>> for Dispatch {
             None if uri.path().starts_with(CHECKS) => (self.checks.as_ref().unwrap_or(&self.tikv), &self.requests),
             None if uri.path().starts_with(TINYSQL) => {
                 let method = &uri.path()[TINYSQL.len()..];
-                let is_other = OTHERS.contains(&method);
-                if let (false, Ok(path)) = (is_other, format!("/tikvpb.Tikv/{method}").parse()) {
+                let is_tinysql_method = TINYSQL_METHODS.contains(&method);
+                if let (false, Ok(path)) = (is_tinysql_method, format!("/tikvpb.Tikv/{method}").parse()) {
                     *request.uri_mut() = path;
                 }
-                (if is_other { &self.tinysql } else { &self.tikv }, &self.requests)
+                (if is_tinysql_method { &self.tinysql } else { &self.tikv }, &self.requests)
             }
             None => (&self.tikv, &self.requests),
         };
         let has_reserve = LIVENESS.contains(&uri.path()) || uri.path().starts_with(CHECKS);
         let memory = if has_reserve && memory.shares.excess() > 0 { &self.reserve } else { memory };
         match memory.admit(request) {
-            Ok((request, room)) => Reply { response: service.call(request), room: Some(room) },
-            Err(refusal) => Reply { response: Box::pin(ready(Ok(refusal.into_http()))), room: None },
+            Ok((request, quota)) => Reply { response: service.call(request), quota: Some(quota) },
+            Err(rejection) => Reply { response: Box::pin(ready(Ok(rejection.into_http()))), quota: None },
         }
     }
 }
 
-/// The response to one request.
+/// The future of the response to one request.
 pub(super) struct Reply {
     response: Response,
-    /// What the request takes until there is a response.
-    room: Option<Arc<RequestRoom>>,
+    /// The request's share of the memory quota, held until the response is ready.
+    quota: Option<Arc<RequestRoom>>,
 }
 
 impl Reply {
     fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<http::Response<Body>, Infallible>> {
-        let Some(room) = &self.room else { return self.response.as_mut().poll(cx) };
+        let Some(quota) = &self.quota else { return self.response.as_mut().poll(cx) };
         let (response, parts) = proto::codec::bounded(MOST_PARTS, || self.response.as_mut().poll(cx));
-        match room.decoded(parts) {
+        match quota.decoded(parts) {
             Ok(()) => response,
-            Err(refusal) => Poll::Ready(Ok(refusal.into_http())),
+            Err(rejection) => Poll::Ready(Ok(rejection.into_http())),
         }
     }
 }

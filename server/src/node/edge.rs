@@ -155,7 +155,7 @@ impl Edge {
         health.set_service_status("tikvpb.Tikv", ServingStatus::Serving).await;
         let limit = config.server.grpc_max_message_size.as_usize();
         let tinysql = TinyKvServer::new(service.for_tinysql()).max_decoding_message_size(limit);
-        let responses = service.answers.clone();
+        let responses = service.response_memory.clone();
         let tikv = TikvRouter::new(service, limit);
         let memory = config.server.request_memory.as_usize();
         let (requests, stores) =

@@ -1,11 +1,11 @@
-//! `BatchCommands`: many commands on one stream, each answered as soon as it is done.
+//! `BatchCommands`: many commands on one stream, each of which gets its response as soon as it completes.
 //!
 //! One task for each stream reads the requests, runs their commands, and packs all responses that are ready into one
 //! message. So there is no task, channel or lock per command, and responses form batches under load.
 //!
 //! Invariants:
 //!
-//! - A command that has started runs to its end whether or not the client reads, because it may hold latches.
+//! - A command that has started runs to completion whether or not the client reads, because it may hold latches.
 //! - At most `limit` commands run or wait to be packed. Beyond that the stream is not read, and HTTP/2 flow control
 //!   holds the client back. [`super::requests`] and [`super::answers`] count their memory.
 //! - A rejected message ends the stream only after the responses to all earlier ones.
@@ -23,7 +23,7 @@ use futures_util::stream::{FuturesUnordered, Stream};
 use proto::extpb::{BatchRequestExt, WriteId, batch_request_ext::Cmd as AddedRequest};
 use proto::extpb::{BatchResponseExt, batch_response_ext::Cmd as AddedResponse};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
-use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answer};
+use proto::tikvpb::batch_commands_response::{Response, response::Cmd as ResponseCmd};
 use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest};
 use proto::{Added, kvrpcpb};
 use tokio::sync::mpsc;
@@ -44,48 +44,50 @@ use storage::kv::AnyStorage;
 
 type Running = Pin<Box<dyn Future<Output = Done> + Send>>;
 
-/// Most answers in one message.
-const MESSAGE_ANSWERS: usize = 1024;
-/// A message is closed once its answers take this many bytes. One answer may be larger on its own.
+/// The maximum number of responses in one message.
+const MESSAGE_RESPONSES: usize = 1024;
+/// A message is full once its responses reach this many bytes. A single response may be larger.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// Parts that a message may have. Fewer than elsewhere: the smallest command has two, and takes hundreds of bytes.
-const MOST_PARTS: usize = 1 << 16;
-/// What a command takes while it waits, in parts of a message.
+/// The limit on the parts of a message (see [`proto::codec`]). It is lower than for other RPCs, because the smallest
+/// command has two parts and occupies hundreds of bytes.
+const MAX_PARTS: usize = 1 << 16;
+/// The memory of a queued command, in parts of a message.
 const COMMAND_PARTS: usize = size_of::<Request>() / 64;
 
-/// What the commands of one message share.
+/// The state that the commands of one message share.
 struct Message<S> {
     raw: RawCommands<S>,
-    /// Each of these has a view of its own: what it reads depends on what it tells others first.
+    /// Each transactional command takes its own snapshot, because its read depends on what it first announces to other
+    /// transactions.
     txn: TxnCommands<S>,
-    /// The bytes of the message.
-    _taken: Option<Taken>,
+    /// The message's share of the memory quota for requests.
+    _reservation: Option<Taken>,
 }
 
-/// A command that waits for its turn.
+/// A command that has not started yet.
 struct Waiting<S> {
     id: u64,
     command: Box<AnyRequest>,
     message: Arc<Message<S>>,
 }
 
-/// A command that has ended.
+/// A completed command. An [`AnswerRoom`] is the memory quota of one response.
 struct Done {
     id: u64,
-    answer: Box<AnyResponse>,
-    room: Arc<AnswerRoom>,
+    response: Box<AnyResponse>,
+    quota: Arc<AnswerRoom>,
 }
 
-/// A message of responses, and their memory.
+/// A message of responses, and their memory quotas.
 type Packed = Result<(Responses, Vec<Arc<AnswerRoom>>), Status>;
 
 /// A runner, and the channel for its responses.
 type Unspawned<S, Q> = (Box<Runner<S, Q>>, mpsc::Sender<Packed>);
 
-/// The answers of one `BatchCommands` stream.
+/// The responses of one `BatchCommands` stream.
 pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
-    /// Until the first poll spawns it.
+    /// `Some` until the first poll spawns the runner.
     runner: Option<Unspawned<S, Q>>,
     /// Dropping it cancels the commands.
     task: JoinSet<()>,
@@ -103,7 +105,7 @@ struct Runner<S: AnyStorage, Q> {
     /// No further message is read.
     finished: bool,
     rejection: Option<Status>,
-    /// Commands of the last message that wait until others have ended.
+    /// Commands of the last message that wait for others to complete.
     waiting: VecDeque<Waiting<S>>,
     running: FuturesUnordered<Running>,
     done: VecDeque<Done>,
@@ -111,24 +113,25 @@ struct Runner<S: AnyStorage, Q> {
     limit: usize,
     raw: RawCommands<S>,
     txn: TxnCommands<S>,
-    answers: Arc<AnswerMemory>,
+    response_memory: Arc<AnswerMemory>,
     client: Option<SocketAddr>,
     library: ClientLibrary,
-    /// What the stream takes.
-    room: Option<Arc<RequestRoom>>,
+    /// The stream's share of the memory quota for requests.
+    request_quota: Option<Arc<RequestRoom>>,
     metrics: Arc<Metrics>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
-// Nothing in it is pinned in place: what has to be is boxed.
+// No field is structurally pinned: those that need pinning are boxed.
 impl<S: AnyStorage, Q: Batch> Unpin for BatchStream<S, Q> {}
 
 impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
-    /// Answers the commands of `request`, at most `limit` at a time, until the client ends the stream or the server stops.
+    /// Serves the commands of `request`, at most `limit` concurrently, until the client ends the stream or the server
+    /// stops. `response_memory` is the memory quota for responses.
     pub fn new(
         request: tonic::Request<Streaming<Q>>,
         (raw, txn): (RawCommands<S>, TxnCommands<S>),
-        answers: Arc<AnswerMemory>,
+        response_memory: Arc<AnswerMemory>,
         limit: usize,
         metrics: Arc<Metrics>,
         stop: StopSignal,
@@ -138,7 +141,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         let runner = Runner {
             client: request.remote_addr(),
             library: ClientLibrary::of(&request),
-            room: request.extensions().get().cloned(),
+            request_quota: request.extensions().get().cloned(),
             requests: request.into_inner(),
             finished: false,
             rejection: None,
@@ -149,7 +152,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
             limit,
             raw,
             txn,
-            answers,
+            response_memory,
             metrics: metrics.clone(),
             stop,
         };
@@ -158,7 +161,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         Self { runner, task, packed, unsent: Unsent::default(), metrics, feedback: None, reported_at: Instant::now() }
     }
 
-    /// The same, with health feedback in its responses.
+    /// Adds health feedback to the stream's responses.
     pub(super) fn with_feedback(mut self, feedback: Arc<Feedback>) -> Self {
         self.feedback = Some(feedback);
         self
@@ -170,7 +173,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         let (now, report) = (Instant::now(), &mut message.health_feedback);
         let next = || feedback.report(now, || self.metrics.short_writes());
         for response in &mut message.responses {
-            if let Some(Answer::GetHealthFeedback(response)) = &mut response.base.cmd {
+            if let Some(ResponseCmd::GetHealthFeedback(response)) = &mut response.base.cmd {
                 response.health_feedback = Some(*report.get_or_insert_with(next));
             }
         }
@@ -180,7 +183,7 @@ impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
         }
     }
 
-    /// The answers that the next frame will carry; belongs into the extensions of the response.
+    /// The quotas of the responses that the next frame will carry. Insert it into the extensions of the gRPC response.
     pub fn unsent(&self) -> &Unsent {
         &self.unsent
     }
@@ -212,7 +215,7 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
         self.finished = self.finished || self.stop.as_mut().poll(cx).is_ready();
         loop {
             while let Poll::Ready(Some(done)) = Pin::new(&mut self.running).poll_next(cx) {
-                self.done_bytes += done.room.bytes();
+                self.done_bytes += done.quota.bytes();
                 self.done.push_back(done);
             }
             if self.running.len() + self.done.len() >= self.limit || self.done_bytes >= MESSAGE_BYTES {
@@ -227,24 +230,24 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
     }
 
     fn pack(&mut self) -> (Responses, Vec<Arc<AnswerRoom>>) {
-        let count = self.done.len().min(MESSAGE_ANSWERS);
-        let (mut message, mut rooms, mut bytes) = (Responses::default(), Vec::with_capacity(count), 0);
+        let count = self.done.len().min(MESSAGE_RESPONSES);
+        let (mut message, mut quotas, mut bytes) = (Responses::default(), Vec::with_capacity(count), 0);
         message.responses.reserve_exact(count);
         message.request_ids.reserve_exact(count);
-        while rooms.len() < count
+        while quotas.len() < count
             && bytes < MESSAGE_BYTES
-            && let Some(Done { id, answer, room }) = self.done.pop_front()
+            && let Some(Done { id, response, quota }) = self.done.pop_front()
         {
             message.request_ids.push(id);
-            message.responses.push(*answer);
-            bytes += room.bytes();
-            rooms.push(room);
+            message.responses.push(*response);
+            bytes += quota.bytes();
+            quotas.push(quota);
         }
-        self.done_bytes = self.done.iter().map(|done| done.room.bytes()).sum();
-        (message, rooms)
+        self.done_bytes = self.done.iter().map(|done| done.quota.bytes()).sum();
+        (message, quotas)
     }
 
-    /// Takes what one message of so many parts asks for.
+    /// Charges a message of `parts` parts to the request quota, and queues its commands.
     fn accept(&mut self, batch: Requests, parts: usize) -> Result<(), Status> {
         if batch.requests.len() != batch.request_ids.len() {
             return Err(Status::invalid_argument(format!(
@@ -255,40 +258,41 @@ impl<S: AnyStorage, Q: Batch> Runner<S, Q> {
         }
         self.metrics.batch_commands.inc_by(batch.requests.len() as u64);
         let parts = parts + batch.requests.len() * COMMAND_PARTS;
-        let taken = self.room.as_ref().map(|room| room.next_message(parts)).transpose()?;
+        let reservation = self.request_quota.as_ref().map(|quota| quota.next_message(parts)).transpose()?;
+        // The raw reads of one message may share a snapshot.
         let raw = self.raw.together();
-        let message = Arc::new(Message { txn: self.txn.arrived_at(raw.arrived), raw, _taken: taken });
+        let message = Arc::new(Message { txn: self.txn.arrived_at(raw.arrived), raw, _reservation: reservation });
         let commands = batch.request_ids.into_iter().zip(batch.requests);
         self.waiting.extend(commands.map(|(id, command)| Waiting { id, command, message: message.clone() }));
         Ok(())
     }
 
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
-        let (room, library) = (self.answers.room(self.client), self.library);
+        let (quota, library) = (self.response_memory.room(self.client), self.library);
         let write_id = command.extra.write_id();
         self.running.push(Box::pin(async move {
             let cmd = match command.base.base.cmd {
-                Some(command) => library.batched(run(&message, command, write_id, &room).await),
+                Some(command) => library.batched(run(&message, command, write_id, &quota).await),
                 None => None,
             };
             let extra = match command.base.extra {
-                Added::Declared(added) => Added::Declared(Box::pin(run_added(&message.txn, added, &room)).await),
+                Added::Declared(added) => Added::Declared(Box::pin(run_added(&message.txn, added, &quota)).await),
                 Added::Unknown(unknown) => {
                     let (number, _) = *unknown;
                     Added::Unknown(Box::new((number, unsupported::reject_in_batch(number).into())))
                 }
                 _ => Added::None,
             };
-            let answer = Box::new(AnyResponse { base: Response { cmd }, extra });
+            let response = Box::new(AnyResponse { base: Response { cmd }, extra });
             drop(message);
-            Done { id, answer, room }
+            Done { id, response, quota }
         }));
     }
 
-    /// The next command to start. The stream is read when none waits any more.
+    /// The next command to start. Reads from the stream only when no command is queued.
     fn next_command(&mut self, cx: &mut Context<'_>) -> Result<Option<Waiting<S>>, Status> {
         while self.waiting.is_empty() && !self.finished {
-            let (item, parts) = proto::codec::bounded(MOST_PARTS, || Pin::new(&mut self.requests).poll_next(cx));
+            let (item, parts) = proto::codec::bounded(MAX_PARTS, || Pin::new(&mut self.requests).poll_next(cx));
             match item {
                 Poll::Ready(Some(Ok(batch))) => self.accept(batch.into(), parts)?,
                 Poll::Ready(Some(Err(status))) => return Err(status),
@@ -315,65 +319,69 @@ impl<S: AnyStorage, Q: Batch> Stream for BatchStream<S, Q> {
             this.task.spawn(runner.run(sender));
         }
         Poll::Ready(ready!(this.packed.poll_recv(cx)).map(|packed| {
-            let (mut responses, rooms) = packed?;
-            rooms.into_iter().for_each(|room| this.unsent.add(room));
+            let (mut responses, quotas) = packed?;
+            quotas.into_iter().for_each(|quota| this.unsent.add(quota));
             this.report_health(&mut responses);
             Ok(responses.into())
         }))
     }
 }
 
-/// Runs one command; its answer has the number of the command.
+/// Runs one command. Its response has the same field number as its request.
 ///
 /// Large commands are boxed, because every get and put would otherwise allocate and copy a future of their size.
 async fn run<S: AnyStorage>(
     Message { raw, txn, .. }: &Message<S>,
     command: Request,
     id: Option<WriteId>,
-    room: &Arc<AnswerRoom>,
-) -> Answer {
+    quota: &Arc<AnswerRoom>,
+) -> ResponseCmd {
     match command {
-        Request::RawGet(request) => Answer::RawGet(raw.get(request, room).await),
-        Request::RawBatchGet(request) => Answer::RawBatchGet(Box::pin(raw.batch_get(request, room)).await),
-        Request::RawPut(request) => Answer::RawPut(raw.for_write(id).put(request).await),
-        Request::RawBatchPut(request) => Answer::RawBatchPut(raw.for_write(id).batch_put(request).await),
-        Request::RawDelete(request) => Answer::RawDelete(raw.for_write(id).delete(request).await),
-        Request::RawBatchDelete(request) => Answer::RawBatchDelete(raw.for_write(id).batch_delete(request).await),
-        Request::RawScan(request) => Answer::RawScan(Box::pin(raw.scan(request, room)).await),
+        Request::RawGet(request) => ResponseCmd::RawGet(raw.get(request, quota).await),
+        Request::RawBatchGet(request) => ResponseCmd::RawBatchGet(Box::pin(raw.batch_get(request, quota)).await),
+        Request::RawPut(request) => ResponseCmd::RawPut(raw.for_write(id).put(request).await),
+        Request::RawBatchPut(request) => ResponseCmd::RawBatchPut(raw.for_write(id).batch_put(request).await),
+        Request::RawDelete(request) => ResponseCmd::RawDelete(raw.for_write(id).delete(request).await),
+        Request::RawBatchDelete(request) => ResponseCmd::RawBatchDelete(raw.for_write(id).batch_delete(request).await),
+        Request::RawScan(request) => ResponseCmd::RawScan(Box::pin(raw.scan(request, quota)).await),
         Request::RawDeleteRange(request) => {
-            Answer::RawDeleteRange(Box::pin(raw.for_write(id).delete_range(request)).await)
+            ResponseCmd::RawDeleteRange(Box::pin(raw.for_write(id).delete_range(request)).await)
         }
-        Request::RawBatchScan(request) => Answer::RawBatchScan(Box::pin(raw.batch_scan(request, room)).await),
-        Request::Get(request) => Answer::Get(Box::pin(txn.run(request, room)).await),
-        Request::BatchGet(request) => Answer::BatchGet(Box::pin(txn.run(request, room)).await),
-        Request::Scan(request) => Answer::Scan(Box::pin(txn.run(request, room)).await),
-        Request::Prewrite(request) => Answer::Prewrite(Box::pin(txn.run(request, room)).await),
-        Request::Commit(request) => Answer::Commit(Box::pin(txn.run(request, room)).await),
-        Request::Cleanup(request) => Answer::Cleanup(Box::pin(txn.run(request, room)).await),
-        Request::BatchRollback(request) => Answer::BatchRollback(Box::pin(txn.run(request, room)).await),
-        Request::PessimisticLock(request) => Answer::PessimisticLock(Box::pin(txn.run(request, room)).await),
-        Request::PessimisticRollback(request) => Answer::PessimisticRollback(Box::pin(txn.run(request, room)).await),
-        Request::TxnHeartBeat(request) => Answer::TxnHeartBeat(Box::pin(txn.run(request, room)).await),
-        Request::CheckTxnStatus(request) => Answer::CheckTxnStatus(Box::pin(txn.run(request, room)).await),
-        Request::CheckSecondaryLocks(request) => Answer::CheckSecondaryLocks(Box::pin(txn.run(request, room)).await),
-        Request::ScanLock(request) => Answer::ScanLock(Box::pin(txn.run(request, room)).await),
-        Request::ResolveLock(request) => Answer::ResolveLock(Box::pin(txn.run(request, room)).await),
-        Request::DeleteRange(request) => Answer::DeleteRange(Box::pin(txn.delete_range(request, room)).await),
-        Request::Gc(request) => Answer::Gc(Box::pin(txn.run_on_region(request, room)).await),
+        Request::RawBatchScan(request) => ResponseCmd::RawBatchScan(Box::pin(raw.batch_scan(request, quota)).await),
+        Request::Get(request) => ResponseCmd::Get(Box::pin(txn.run(request, quota)).await),
+        Request::BatchGet(request) => ResponseCmd::BatchGet(Box::pin(txn.run(request, quota)).await),
+        Request::Scan(request) => ResponseCmd::Scan(Box::pin(txn.run(request, quota)).await),
+        Request::Prewrite(request) => ResponseCmd::Prewrite(Box::pin(txn.run(request, quota)).await),
+        Request::Commit(request) => ResponseCmd::Commit(Box::pin(txn.run(request, quota)).await),
+        Request::Cleanup(request) => ResponseCmd::Cleanup(Box::pin(txn.run(request, quota)).await),
+        Request::BatchRollback(request) => ResponseCmd::BatchRollback(Box::pin(txn.run(request, quota)).await),
+        Request::PessimisticLock(request) => ResponseCmd::PessimisticLock(Box::pin(txn.run(request, quota)).await),
+        Request::PessimisticRollback(request) => {
+            ResponseCmd::PessimisticRollback(Box::pin(txn.run(request, quota)).await)
+        }
+        Request::TxnHeartBeat(request) => ResponseCmd::TxnHeartBeat(Box::pin(txn.run(request, quota)).await),
+        Request::CheckTxnStatus(request) => ResponseCmd::CheckTxnStatus(Box::pin(txn.run(request, quota)).await),
+        Request::CheckSecondaryLocks(request) => {
+            ResponseCmd::CheckSecondaryLocks(Box::pin(txn.run(request, quota)).await)
+        }
+        Request::ScanLock(request) => ResponseCmd::ScanLock(Box::pin(txn.run(request, quota)).await),
+        Request::ResolveLock(request) => ResponseCmd::ResolveLock(Box::pin(txn.run(request, quota)).await),
+        Request::DeleteRange(request) => ResponseCmd::DeleteRange(Box::pin(txn.delete_range(request, quota)).await),
+        Request::Gc(request) => ResponseCmd::Gc(Box::pin(txn.run_on_region(request, quota)).await),
         Request::PrepareFlashbackToVersion(request) => {
-            Answer::PrepareFlashbackToVersion(Box::pin(txn.run_on_region(request, room)).await)
+            ResponseCmd::PrepareFlashbackToVersion(Box::pin(txn.run_on_region(request, quota)).await)
         }
         Request::FlashbackToVersion(request) => {
-            Answer::FlashbackToVersion(Box::pin(txn.run_on_region(request, room)).await)
+            ResponseCmd::FlashbackToVersion(Box::pin(txn.run_on_region(request, quota)).await)
         }
-        Request::Coprocessor(request) => Answer::Coprocessor(Box::pin(txn.run(Dag(request), room)).await),
+        Request::Coprocessor(request) => ResponseCmd::Coprocessor(Box::pin(txn.run(Dag(request), quota)).await),
         Request::Empty(request) => {
             if request.delay_time > 0 {
                 tokio::time::sleep(std::time::Duration::from_millis(request.delay_time.min(10_000))).await;
             }
-            Answer::Empty(BatchCommandsEmptyResponse { test_id: request.test_id })
+            ResponseCmd::Empty(BatchCommandsEmptyResponse { test_id: request.test_id })
         }
-        Request::GetHealthFeedback(_) => Answer::GetHealthFeedback(kvrpcpb::GetHealthFeedbackResponse::default()),
+        Request::GetHealthFeedback(_) => ResponseCmd::GetHealthFeedback(kvrpcpb::GetHealthFeedbackResponse::default()),
     }
 }
 
@@ -381,12 +389,12 @@ async fn run<S: AnyStorage>(
 async fn run_added<S: AnyStorage>(
     txn: &TxnCommands<S>,
     command: Box<BatchRequestExt>,
-    room: &Arc<AnswerRoom>,
+    quota: &Arc<AnswerRoom>,
 ) -> Box<BatchResponseExt> {
     let mut response = Box::<BatchResponseExt>::default();
     response.cmd = Some(match command.cmd {
-        Some(AddedRequest::Flush(request)) => AddedResponse::Flush(txn.run(request, room).await),
-        Some(AddedRequest::BufferBatchGet(request)) => AddedResponse::BufferBatchGet(txn.run(request, room).await),
+        Some(AddedRequest::Flush(request)) => AddedResponse::Flush(txn.run(request, quota).await),
+        Some(AddedRequest::BufferBatchGet(request)) => AddedResponse::BufferBatchGet(txn.run(request, quota).await),
         Some(AddedRequest::BroadcastTxnStatus(_)) => AddedResponse::BroadcastTxnStatus(Default::default()),
         // The enum is non-exhaustive, so a test checks that each member has an arm.
         _ => return response,
@@ -407,29 +415,29 @@ mod tests {
 
     fn fixture() -> (Message<TestStorage>, Arc<AnswerRoom>) {
         let metrics = Arc::new(Metrics::new());
-        let (storage, room) = (TestStorage::new(MemEngine::new()), AnswerMemory::new(1 << 20, &metrics).room(None));
+        let (storage, quota) = (TestStorage::new(MemEngine::new()), AnswerMemory::new(1 << 20, &metrics).room(None));
         let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics);
-        (Message { txn: raw.transactions(), raw, _taken: None }, room)
+        (Message { txn: raw.transactions(), raw, _reservation: None }, quota)
     }
 
     #[tokio::test]
     async fn every_added_command_gets_the_response_with_its_number() {
-        let (message, room) = fixture();
+        let (message, quota) = fixture();
         for &number in BatchRequestExt::MEMBERS {
             let mut empty_command = Vec::new();
             encoding::message::encode(number, &(), &mut empty_command);
             let request = Box::new(BatchRequestExt::decode(&empty_command[..]).unwrap());
-            let response = run_added(&message.txn, request, &room).await.encode_to_vec();
+            let response = run_added(&message.txn, request, &quota).await.encode_to_vec();
             let found = encoding::decode_key(&mut &response[..]).ok().map(|(number, _)| number);
             assert_eq!(found, Some(number), "run_added needs an arm that responds to member {number}");
         }
     }
 
-    /// The future of a command has room for the largest of all, and all of it is copied when one starts.
+    /// The future of `run` is as large as that of the largest command, and all of it is copied when a command starts.
     #[test]
     fn little_is_copied_when_a_command_starts() {
-        let (message, room) = fixture();
-        let bytes = size_of_val(&run(&message, Request::Empty(Default::default()), None, &room));
+        let (message, quota) = fixture();
+        let bytes = size_of_val(&run(&message, Request::Empty(Default::default()), None, &quota));
         assert!(bytes <= 4096, "{bytes} bytes");
     }
 }

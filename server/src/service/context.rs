@@ -1,12 +1,12 @@
-//! What the context of every request has to agree with before anything else is done.
+//! Validates the context of every request before the request runs.
 
 use proto::kvrpcpb::{ApiVersion, Context, IsolationLevel};
 
-/// Rejects requests of another cluster, and API versions that this server does not have. `cluster_id` is 0 in a
-/// standalone store. What a request of API V2 may reach is decided in [`storage::ext::keyspace`].
+/// Rejects requests for another cluster, and unsupported API versions and isolation levels. `cluster_id` is 0 in a
+/// standalone store. [`storage::ext::keyspace`] decides which keys an API V2 request may access.
 ///
 /// # Errors
-/// The text for the client.
+/// The error message for the client.
 pub fn check(ctx: &Context, cluster_id: u64) -> Result<(), String> {
     if ctx.cluster_id != 0 && cluster_id != 0 && ctx.cluster_id != cluster_id {
         return Err(format!(

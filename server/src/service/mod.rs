@@ -10,22 +10,22 @@
 //! | `panics` | how a panic fails one command |
 //! | `undetermined` | how each client learns of an unknown outcome |
 //! | [`split`] | `SplitRegion` |
-//! | [`tinysql`] | what TinySQL calls by another name |
+//! | [`tinysql`] | the RPCs that differ for TinySQL |
 //! | [`mod@raft`] | `Raft`, `BatchRaft`, `Snapshot` |
 //! | [`deadlock`] | `deadlock.Deadlock` |
-//! | [`mod@context`] | what every request is checked for |
-//! | [`region_error`] | how errors of raw commands are answered |
-//! | [`answers`] | how much memory answers may take |
-//! | [`requests`] | the same for requests |
-//! | [`incoming`] | the same for streams between stores |
+//! | [`mod@context`] | the checks on every request's context |
+//! | [`region_error`] | how responses carry the errors of raw commands |
+//! | [`answers`] | the memory quota for responses |
+//! | [`requests`] | the memory quota for requests |
+//! | [`incoming`] | the memory quota for streams between stores |
 //! | `stalls` | which stalled connections are closed |
-//! | [`walks`] | how many scans run at a time |
+//! | [`walks`] | the limit on concurrent scans |
 //! | `feedback` | `GetHealthFeedback` |
 //! | [`health`] | the standard health service |
 //!
-//! A request runs on the task that HTTP/2 gave it, on a thread of the async runtime; no thread is parked for it. Reads of
-//! single keys touch the engine right there, because moving them costs more than they take; scans and checksums go to the pool
-//! for blocking work. What is not offered answers UNIMPLEMENTED and says so.
+//! A request runs on the task that HTTP/2 spawned for it, on a thread of the async runtime; no thread is parked for it.
+//! Point reads access the engine on that thread, because offloading costs more than the read; scans and checksums go to
+//! the blocking pool. An unsupported RPC fails with UNIMPLEMENTED and a message that says so.
 
 pub mod answers;
 pub mod batch;
@@ -92,13 +92,13 @@ use undetermined::ClientLibrary;
 use wire::Batch;
 
 /// Result of an RPC.
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 /// The service of one store, whose commands run on `S`.
 pub struct TikvService<S: AnyStorage> {
     raw: RawCommands<S>,
     txn: TxnCommands<S>,
-    pub(crate) answers: Arc<AnswerMemory>,
+    pub(crate) response_memory: Arc<AnswerMemory>,
     raft: RaftReceiver,
     splitter: Arc<dyn RegionSplitter>,
     batch_concurrency: usize,
@@ -111,10 +111,11 @@ pub struct TikvService<S: AnyStorage> {
 }
 
 impl<S: AnyStorage> TikvService<S> {
-    /// A service that ends its streams at `stop`; `batch_concurrency` commands of one stream run at a time. `inbox` gets what other stores send.
+    /// Creates a service that ends its streams at `stop` and runs up to `batch_concurrency` commands of a stream
+    /// concurrently. `response_memory` is the memory quota for responses. `inbox` receives what other stores send.
     pub fn new(
         raw: RawCommands<S>,
-        answers: Arc<AnswerMemory>,
+        response_memory: Arc<AnswerMemory>,
         inbox: impl RaftInbox + RegionSplitter,
         batch_concurrency: usize,
         metrics: Arc<Metrics>,
@@ -125,7 +126,7 @@ impl<S: AnyStorage> TikvService<S> {
         Self {
             txn: raw.transactions(),
             raw,
-            answers,
+            response_memory,
             raft,
             splitter: inbox,
             batch_concurrency,
@@ -138,33 +139,33 @@ impl<S: AnyStorage> TikvService<S> {
         }
     }
 
-    /// The same, taking snapshots from other stores.
+    /// Accepts snapshots from other stores.
     pub fn with_snapshots(self, snapshots: SnapshotTraffic) -> Self {
         Self { snapshots: Some(snapshots), ..self }
     }
 
-    /// The same in a cluster, see [`TxnCommands::in_cluster`].
+    /// Configures transactions for a cluster, see [`TxnCommands::in_cluster`].
     pub fn with_transactions(self, timestamps: Arc<dyn Timestamps>, waits: LockWaits) -> Self {
         Self { txn: self.txn.in_cluster(timestamps, waits), ..self }
     }
 
-    /// The same, with a client for `UnsafeDestroyRange`, which reaches all regions, and to announce range deletions.
+    /// Sets the client that `UnsafeDestroyRange` uses to reach all regions, and that announces range deletions.
     pub fn with_client(mut self, client: client::Client) -> Self {
         self.txn.range_deletions = Some(Arc::new(client::RangeDeletionAnnouncer::new(client.clone())));
         Self { client: Some(client), ..self }
     }
 
-    /// The same, naming this store in its health feedback. `UnsafeDestroyRange` starts with the regions that it leads.
+    /// Sets the store id for health feedback. `UnsafeDestroyRange` starts with the regions that this store leads.
     pub fn with_store_id(self, store_id: u64) -> Self {
         Self { feedback: Arc::new(Feedback::new(store_id)), store_id, ..self }
     }
 
-    /// The part of it that TinySQL knows in another form.
+    /// The service for the RPCs that differ for TinySQL.
     pub fn for_tinysql(&self) -> TinySql<S> {
-        TinySql::new(self.txn.clone(), self.answers.clone())
+        TinySql::new(self.txn.clone(), self.response_memory.clone())
     }
 
-    /// Its commands of transactions.
+    /// The transactional commands.
     pub fn transactions(&self) -> &TxnCommands<S> {
         &self.txn
     }
@@ -174,7 +175,7 @@ impl<S: AnyStorage> TikvService<S> {
         let stream = BatchStream::new(
             request,
             (self.raw.clone(), self.txn.clone()),
-            self.answers.clone(),
+            self.response_memory.clone(),
             self.batch_concurrency,
             self.metrics.clone(),
             self.stop.clone(),
@@ -186,34 +187,34 @@ impl<S: AnyStorage> TikvService<S> {
         response
     }
 
-    /// Serves a compare-and-swap that may have an id.
-    async fn swap_once(&self, request: Request<Extended<RawCasRequest, RawWriteExt>>) -> Answer<RawCasResponse> {
-        let (room, library) = (self.answers.room(request.remote_addr()), ClientLibrary::of(&request));
+    /// Serves a compare-and-swap, which is applied at most once if it has a write id.
+    async fn swap_once(&self, request: Request<Extended<RawCasRequest, RawWriteExt>>) -> RpcResult<RawCasResponse> {
+        let (quota, library) = (self.response_memory.room(request.remote_addr()), ClientLibrary::of(&request));
         let Extended { base, extra } = request.into_inner();
-        let response = self.raw.for_write(extra.id).compare_and_swap(base, &room).await;
-        Ok(Unsent::response(library.compare_and_swap(response), room))
+        let response = self.raw.for_write(extra.id).compare_and_swap(base, &quota).await;
+        Ok(Unsent::response(library.compare_and_swap(response), quota))
     }
 
-    /// Answers a command of a transaction.
-    async fn kv<C: Rpc>(&self, request: Request<C>) -> Answer<txn::ResponseOf<C>> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.txn.run(request.into_inner(), &room).await, room))
+    /// Serves a transactional command.
+    async fn kv<C: Rpc>(&self, request: Request<C>) -> RpcResult<txn::ResponseOf<C>> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Unsent::response(self.txn.run(request.into_inner(), &quota).await, quota))
     }
 
-    /// Answers a command that can commit a transaction.
-    async fn kv_committing<C: Rpc>(&self, request: Request<C>) -> Answer<txn::ResponseOf<C>> {
-        let (room, library) = (self.answers.room(request.remote_addr()), ClientLibrary::of(&request));
-        Ok(Unsent::response(library.unary(self.txn.run(request.into_inner(), &room).await)?, room))
+    /// Serves a command that can commit a transaction.
+    async fn kv_committing<C: Rpc>(&self, request: Request<C>) -> RpcResult<txn::ResponseOf<C>> {
+        let (quota, library) = (self.response_memory.room(request.remote_addr()), ClientLibrary::of(&request));
+        Ok(Unsent::response(library.unary(self.txn.run(request.into_inner(), &quota).await)?, quota))
     }
 
-    /// Answers a request that works its way through a region.
-    async fn kv_long<C: RegionRpc>(&self, request: Request<C>) -> Answer<C::Response> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Response::new(self.txn.run_on_region(request.into_inner(), &room).await))
+    /// Serves a region-wide command.
+    async fn kv_region_wide<C: RegionRpc>(&self, request: Request<C>) -> RpcResult<C::Response> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Response::new(self.txn.run_on_region(request.into_inner(), &quota).await))
     }
 }
 
-fn unimplemented<T>(name: &str) -> Answer<T> {
+fn unimplemented<T>(name: &str) -> RpcResult<T> {
     Err(Status::unimplemented(format!("{name} is not supported by this server")))
 }
 
@@ -221,71 +222,71 @@ fn unimplemented<T>(name: &str) -> Answer<T> {
 impl<S: AnyStorage> Tikv for TikvService<S> {
     type BatchCommandsStream = BatchStream<S>;
 
-    async fn raw_get(&self, request: Request<RawGetRequest>) -> Answer<RawGetResponse> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.raw.get(request.into_inner(), &room).await, room))
+    async fn raw_get(&self, request: Request<RawGetRequest>) -> RpcResult<RawGetResponse> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Unsent::response(self.raw.get(request.into_inner(), &quota).await, quota))
     }
 
-    async fn raw_batch_get(&self, request: Request<RawBatchGetRequest>) -> Answer<RawBatchGetResponse> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.raw.batch_get(request.into_inner(), &room).await, room))
+    async fn raw_batch_get(&self, request: Request<RawBatchGetRequest>) -> RpcResult<RawBatchGetResponse> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Unsent::response(self.raw.batch_get(request.into_inner(), &quota).await, quota))
     }
 
-    async fn raw_put(&self, request: Request<RawPutRequest>) -> Answer<RawPutResponse> {
+    async fn raw_put(&self, request: Request<RawPutRequest>) -> RpcResult<RawPutResponse> {
         Ok(Response::new(self.raw.put(request.into_inner()).await))
     }
 
-    async fn raw_batch_put(&self, request: Request<RawBatchPutRequest>) -> Answer<RawBatchPutResponse> {
+    async fn raw_batch_put(&self, request: Request<RawBatchPutRequest>) -> RpcResult<RawBatchPutResponse> {
         Ok(Response::new(self.raw.batch_put(request.into_inner()).await))
     }
 
-    async fn raw_delete(&self, request: Request<RawDeleteRequest>) -> Answer<RawDeleteResponse> {
+    async fn raw_delete(&self, request: Request<RawDeleteRequest>) -> RpcResult<RawDeleteResponse> {
         Ok(Response::new(self.raw.delete(request.into_inner()).await))
     }
 
-    async fn raw_batch_delete(&self, request: Request<RawBatchDeleteRequest>) -> Answer<RawBatchDeleteResponse> {
+    async fn raw_batch_delete(&self, request: Request<RawBatchDeleteRequest>) -> RpcResult<RawBatchDeleteResponse> {
         Ok(Response::new(self.raw.batch_delete(request.into_inner()).await))
     }
 
-    async fn raw_scan(&self, request: Request<RawScanRequest>) -> Answer<RawScanResponse> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.raw.scan(request.into_inner(), &room).await, room))
+    async fn raw_scan(&self, request: Request<RawScanRequest>) -> RpcResult<RawScanResponse> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Unsent::response(self.raw.scan(request.into_inner(), &quota).await, quota))
     }
 
-    async fn raw_delete_range(&self, request: Request<RawDeleteRangeRequest>) -> Answer<RawDeleteRangeResponse> {
+    async fn raw_delete_range(&self, request: Request<RawDeleteRangeRequest>) -> RpcResult<RawDeleteRangeResponse> {
         Ok(Response::new(self.raw.delete_range(request.into_inner()).await))
     }
 
-    async fn raw_batch_scan(&self, request: Request<RawBatchScanRequest>) -> Answer<RawBatchScanResponse> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Unsent::response(self.raw.batch_scan(request.into_inner(), &room).await, room))
+    async fn raw_batch_scan(&self, request: Request<RawBatchScanRequest>) -> RpcResult<RawBatchScanResponse> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Unsent::response(self.raw.batch_scan(request.into_inner(), &quota).await, quota))
     }
 
-    async fn raw_get_key_ttl(&self, request: Request<RawGetKeyTtlRequest>) -> Answer<RawGetKeyTtlResponse> {
+    async fn raw_get_key_ttl(&self, request: Request<RawGetKeyTtlRequest>) -> RpcResult<RawGetKeyTtlResponse> {
         Ok(Response::new(self.raw.get_key_ttl(request.into_inner()).await))
     }
 
-    async fn raw_compare_and_swap(&self, request: Request<RawCasRequest>) -> Answer<RawCasResponse> {
+    async fn raw_compare_and_swap(&self, request: Request<RawCasRequest>) -> RpcResult<RawCasResponse> {
         self.swap_once(request.map(Extended::from)).await
     }
 
-    async fn raw_checksum(&self, request: Request<RawChecksumRequest>) -> Answer<RawChecksumResponse> {
+    async fn raw_checksum(&self, request: Request<RawChecksumRequest>) -> RpcResult<RawChecksumResponse> {
         Ok(Response::new(self.raw.checksum_for(request.remote_addr(), request.into_inner()).await))
     }
 
-    async fn batch_commands(&self, request: Request<Streaming<BatchCommandsRequest>>) -> Answer<BatchStream<S>> {
+    async fn batch_commands(&self, request: Request<Streaming<BatchCommandsRequest>>) -> RpcResult<BatchStream<S>> {
         Ok(self.batch_stream(request))
     }
 
-    async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Answer<Done> {
+    async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> RpcResult<Done> {
         self.raft.raft(request).await
     }
 
-    async fn batch_raft(&self, request: Request<Streaming<BatchRaftMessage>>) -> Answer<Done> {
+    async fn batch_raft(&self, request: Request<Streaming<BatchRaftMessage>>) -> RpcResult<Done> {
         self.raft.batch_raft(request).await
     }
 
-    async fn snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> Answer<Done> {
+    async fn snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> RpcResult<Done> {
         match &self.snapshots {
             Some(snapshots) => self.raft.snapshot(snapshots, request).await,
             None => unimplemented("Snapshot"),
@@ -295,120 +296,126 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     async fn get_health_feedback(
         &self,
         _request: Request<GetHealthFeedbackRequest>,
-    ) -> Answer<GetHealthFeedbackResponse> {
+    ) -> RpcResult<GetHealthFeedbackResponse> {
         let health_feedback = Some(self.feedback.report(std::time::Instant::now(), || self.metrics.short_writes()));
         Ok(Response::new(GetHealthFeedbackResponse { health_feedback, region_error: None }))
     }
 
-    async fn coprocessor(&self, request: Request<proto::coprocessor::Request>) -> Answer<proto::coprocessor::Response> {
+    async fn coprocessor(
+        &self,
+        request: Request<proto::coprocessor::Request>,
+    ) -> RpcResult<proto::coprocessor::Response> {
         self.kv(request.map(Dag)).await
     }
 
-    async fn kv_get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
+    async fn kv_get(&self, request: Request<GetRequest>) -> RpcResult<GetResponse> {
         self.kv(request).await
     }
 
-    async fn kv_scan(&self, request: Request<ScanRequest>) -> Answer<ScanResponse> {
+    async fn kv_scan(&self, request: Request<ScanRequest>) -> RpcResult<ScanResponse> {
         self.kv(request).await
     }
 
-    async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
+    async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> RpcResult<PrewriteResponse> {
         self.kv_committing(request).await
     }
 
-    async fn kv_flush(&self, request: Request<FlushRequest>) -> Answer<FlushResponse> {
+    async fn kv_flush(&self, request: Request<FlushRequest>) -> RpcResult<FlushResponse> {
         self.kv(request).await
     }
 
-    async fn kv_buffer_batch_get(&self, request: Request<BufferBatchGetRequest>) -> Answer<BufferBatchGetResponse> {
+    async fn kv_buffer_batch_get(&self, request: Request<BufferBatchGetRequest>) -> RpcResult<BufferBatchGetResponse> {
         self.kv(request).await
     }
 
-    /// The request fills a cache in TiKV. Here the primary key alone tells the status of a transaction.
+    /// In TiKV this request fills a cache. Here the primary key alone determines the status of a transaction.
     async fn broadcast_txn_status(
         &self,
         _request: Request<BroadcastTxnStatusRequest>,
-    ) -> Answer<BroadcastTxnStatusResponse> {
+    ) -> RpcResult<BroadcastTxnStatusResponse> {
         Ok(Response::new(BroadcastTxnStatusResponse {}))
     }
 
-    async fn kv_pessimistic_lock(&self, request: Request<PessimisticLockRequest>) -> Answer<PessimisticLockResponse> {
+    async fn kv_pessimistic_lock(
+        &self,
+        request: Request<PessimisticLockRequest>,
+    ) -> RpcResult<PessimisticLockResponse> {
         self.kv(request).await
     }
 
     async fn kv_pessimistic_rollback(
         &self,
         request: Request<PessimisticRollbackRequest>,
-    ) -> Answer<PessimisticRollbackResponse> {
+    ) -> RpcResult<PessimisticRollbackResponse> {
         self.kv(request).await
     }
 
-    async fn kv_txn_heart_beat(&self, request: Request<TxnHeartBeatRequest>) -> Answer<TxnHeartBeatResponse> {
+    async fn kv_txn_heart_beat(&self, request: Request<TxnHeartBeatRequest>) -> RpcResult<TxnHeartBeatResponse> {
         self.kv(request).await
     }
 
-    async fn kv_check_txn_status(&self, request: Request<CheckTxnStatusRequest>) -> Answer<CheckTxnStatusResponse> {
+    async fn kv_check_txn_status(&self, request: Request<CheckTxnStatusRequest>) -> RpcResult<CheckTxnStatusResponse> {
         self.kv(request).await
     }
 
     async fn kv_check_secondary_locks(
         &self,
         request: Request<CheckSecondaryLocksRequest>,
-    ) -> Answer<CheckSecondaryLocksResponse> {
+    ) -> RpcResult<CheckSecondaryLocksResponse> {
         self.kv(request).await
     }
 
-    async fn kv_commit(&self, request: Request<CommitRequest>) -> Answer<CommitResponse> {
+    async fn kv_commit(&self, request: Request<CommitRequest>) -> RpcResult<CommitResponse> {
         self.kv_committing(request).await
     }
 
-    async fn kv_cleanup(&self, request: Request<CleanupRequest>) -> Answer<CleanupResponse> {
+    async fn kv_cleanup(&self, request: Request<CleanupRequest>) -> RpcResult<CleanupResponse> {
         self.kv(request).await
     }
 
-    async fn kv_batch_get(&self, request: Request<BatchGetRequest>) -> Answer<BatchGetResponse> {
+    async fn kv_batch_get(&self, request: Request<BatchGetRequest>) -> RpcResult<BatchGetResponse> {
         self.kv(request).await
     }
 
-    async fn kv_batch_rollback(&self, request: Request<BatchRollbackRequest>) -> Answer<BatchRollbackResponse> {
+    async fn kv_batch_rollback(&self, request: Request<BatchRollbackRequest>) -> RpcResult<BatchRollbackResponse> {
         self.kv(request).await
     }
 
-    async fn kv_scan_lock(&self, request: Request<ScanLockRequest>) -> Answer<ScanLockResponse> {
+    async fn kv_scan_lock(&self, request: Request<ScanLockRequest>) -> RpcResult<ScanLockResponse> {
         self.kv(request).await
     }
 
-    async fn kv_resolve_lock(&self, request: Request<ResolveLockRequest>) -> Answer<ResolveLockResponse> {
+    async fn kv_resolve_lock(&self, request: Request<ResolveLockRequest>) -> RpcResult<ResolveLockResponse> {
         self.kv(request).await
     }
 
-    async fn kv_gc(&self, request: Request<GcRequest>) -> Answer<GcResponse> {
-        self.kv_long(request).await
+    async fn kv_gc(&self, request: Request<GcRequest>) -> RpcResult<GcResponse> {
+        self.kv_region_wide(request).await
     }
 
     async fn kv_prepare_flashback_to_version(
         &self,
         request: Request<PrepareFlashbackToVersionRequest>,
-    ) -> Answer<PrepareFlashbackToVersionResponse> {
-        self.kv_long(request).await
+    ) -> RpcResult<PrepareFlashbackToVersionResponse> {
+        self.kv_region_wide(request).await
     }
 
     async fn kv_flashback_to_version(
         &self,
         request: Request<FlashbackToVersionRequest>,
-    ) -> Answer<FlashbackToVersionResponse> {
-        self.kv_long(request).await
+    ) -> RpcResult<FlashbackToVersionResponse> {
+        self.kv_region_wide(request).await
     }
 
-    async fn kv_delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        let room = self.answers.room(request.remote_addr());
-        Ok(Response::new(self.txn.delete_range(request.into_inner(), &room).await))
+    async fn kv_delete_range(&self, request: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
+        let quota = self.response_memory.room(request.remote_addr());
+        Ok(Response::new(self.txn.delete_range(request.into_inner(), &quota).await))
     }
 
     async fn unsafe_destroy_range(
         &self,
         request: Request<UnsafeDestroyRangeRequest>,
-    ) -> Answer<UnsafeDestroyRangeResponse> {
+    ) -> RpcResult<UnsafeDestroyRangeResponse> {
         let Some(client) = &self.client else { return unimplemented("UnsafeDestroyRange") };
         let UnsafeDestroyRangeRequest { context, start_key, end_key } = request.into_inner();
         let context = context.unwrap_or_default();
@@ -421,7 +428,7 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
         Ok(Response::new(UnsafeDestroyRangeResponse { error, ..Default::default() }))
     }
 
-    async fn split_region(&self, request: Request<SplitRegionRequest>) -> Answer<SplitRegionResponse> {
+    async fn split_region(&self, request: Request<SplitRegionRequest>) -> RpcResult<SplitRegionResponse> {
         let request = request.into_inner();
         if let Some(Err(abort)) = request.context.as_ref().map(|ctx| self.txn.check_context(ctx)) {
             let errors = vec![KeyError { abort, ..Default::default() }];
@@ -430,27 +437,27 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
         Ok(Response::new(split::split_region(&*self.splitter, request).await))
     }
 
-    async fn read_index(&self, _request: Request<ReadIndexRequest>) -> Answer<ReadIndexResponse> {
+    async fn read_index(&self, _request: Request<ReadIndexRequest>) -> RpcResult<ReadIndexResponse> {
         unimplemented("ReadIndex")
     }
 
-    async fn mvcc_get_by_key(&self, request: Request<MvccGetByKeyRequest>) -> Answer<MvccGetByKeyResponse> {
+    async fn mvcc_get_by_key(&self, request: Request<MvccGetByKeyRequest>) -> RpcResult<MvccGetByKeyResponse> {
         self.kv(request).await
     }
 
     async fn mvcc_get_by_start_ts(
         &self,
         request: Request<MvccGetByStartTsRequest>,
-    ) -> Answer<MvccGetByStartTsResponse> {
+    ) -> RpcResult<MvccGetByStartTsResponse> {
         self.kv(request).await
     }
 
-    async fn check_leader(&self, _request: Request<CheckLeaderRequest>) -> Answer<CheckLeaderResponse> {
+    async fn check_leader(&self, _request: Request<CheckLeaderRequest>) -> RpcResult<CheckLeaderResponse> {
         unimplemented("CheckLeader")
     }
 
-    /// Clients ask for all keys, every two seconds. What holds for all of them holds for some.
-    async fn get_store_safe_ts(&self, _request: Request<StoreSafeTsRequest>) -> Answer<StoreSafeTsResponse> {
+    /// Clients request the safe timestamp of all keys every two seconds. It is also valid for any narrower range.
+    async fn get_store_safe_ts(&self, _request: Request<StoreSafeTsRequest>) -> RpcResult<StoreSafeTsResponse> {
         Ok(Response::new(StoreSafeTsResponse { safe_ts: self.txn.store().safe_ts() }))
     }
 }

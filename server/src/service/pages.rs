@@ -16,15 +16,15 @@ use tonic::{Request, Status};
 
 use super::answers::Unsent;
 use super::txn::Rpc;
-use super::{Answer, TikvService};
+use super::{RpcResult, TikvService};
 use crate::metrics;
 
 impl<S: AnyStorage> TikvService<S> {
     pub(super) async fn kv_scan_page(
         &self,
         request: Request<PageRequest<ScanRequest>>,
-    ) -> Answer<PageResponse<ScanResponse>> {
-        let room = self.answers.room(request.remote_addr());
+    ) -> RpcResult<PageResponse<ScanResponse>> {
+        let room = self.response_memory.room(request.remote_addr());
         let PageRequest { base: scan, extra } = request.into_inner();
         let response = match max_bytes(extra) {
             0 => self.txn.run(scan, &room).await.into(),
@@ -42,8 +42,8 @@ impl<S: AnyStorage> TikvService<S> {
     pub(super) async fn raw_scan_page(
         &self,
         request: Request<PageRequest<RawScanRequest>>,
-    ) -> Answer<PageResponse<RawScanResponse>> {
-        let room = self.answers.room(request.remote_addr());
+    ) -> RpcResult<PageResponse<RawScanResponse>> {
+        let room = self.response_memory.room(request.remote_addr());
         let PageRequest { base: scan, extra } = request.into_inner();
         let response = match max_bytes(extra) {
             0 => self.raw.scan(scan, &room).await.into(),

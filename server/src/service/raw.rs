@@ -1,9 +1,9 @@
-//! The `Raw*` commands: from protocol messages to [`storage::raw`] and back.
+//! The `Raw*` commands: converts between protocol messages and calls of [`storage::raw`].
 //!
-//! Every method takes a request and always has a response; errors are in it (see [`super::region_error`]). Those whose answer can be
-//! large also take the room that it has (see [`super::answers`]); the caller keeps that until the answer is sent. Single keys are read
-//! on the calling thread. Scans, checksums and large batch gets first take their snapshot without blocking anything and then walk
-//! it in the pool for blocking work. [`RawKeys`] gives all of them API V2.
+//! Every command returns a response, which also carries any error (see [`super::region_error`]). A command whose
+//! response can be large takes an [`AnswerRoom`], the memory quota of that response; the caller holds it until the
+//! response is sent. Point reads run on the calling thread. Scans, checksums and large batch gets take their snapshot
+//! asynchronously and then read it in the blocking pool. [`RawKeys`] adds API V2 to all of them.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -42,19 +42,20 @@ use crate::stopwatch::Stopwatch;
 pub struct RawCommands<S> {
     store: RawStore<RawKeys<S>>,
     clock: Arc<dyn WallClock>,
-    /// Id of the cluster that requests may name; 0 = not known, not checked.
+    /// The cluster id that requests are checked against; 0 = unknown, not checked.
     cluster_id: u64,
-    /// Most bytes of keys and values in the response to a scan or batch get; 0 = no limit.
+    /// The maximum bytes of keys and values in the response to a scan or batch get; 0 = no limit.
     max_response_bytes: usize,
+    /// Limits concurrent scans.
     pub(super) walks: Walks,
     load_sink: Option<LoadSink>,
-    /// When the commands' message was read, if they have come in a batch.
+    /// When the commands' message was read, if they arrived in a batch.
     pub(super) arrived: Option<Instant>,
     metrics: Arc<Metrics>,
 }
 
 impl<S: AnyStorage> RawCommands<S> {
-    /// Commands over `storage`.
+    /// Creates the commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
         let store = RawStore::new(RawKeys::new(storage), limits, clock.clone());
         let walks = Walks::default();
@@ -72,19 +73,19 @@ impl<S: AnyStorage> RawCommands<S> {
     }
 
     /// The memory quota of one response, with the response limit applied.
-    fn limited(&self, room: &Arc<AnswerRoom>) -> Arc<dyn MemoryQuota> {
+    fn limited(&self, quota: &Arc<AnswerRoom>) -> Arc<dyn MemoryQuota> {
         match self.max_response_bytes {
-            0 => room.clone(),
-            max => Arc::new(ResponseLimit::new(max, room.clone())),
+            0 => quota.clone(),
+            max => Arc::new(ResponseLimit::new(max, quota.clone())),
         }
     }
 
-    /// The same for commands that have all come by now: they share what can be shared.
+    /// A handle for a batch of commands that have all arrived, so that their reads may share one snapshot.
     pub fn together(&self) -> Self {
         Self { store: self.store.for_batch(), arrived: Some(Instant::now()), ..self.clone() }
     }
 
-    /// The same for one write, which is applied at most once if it has an id.
+    /// A handle for one write, which is applied at most once if it has an id.
     pub(super) fn for_write(&self, id: Option<WriteId>) -> Cow<'_, Self> {
         let Some(id) = id else { return Cow::Borrowed(self) };
         Cow::Owned(Self {
@@ -105,12 +106,12 @@ impl<S: AnyStorage> RawCommands<S> {
     }
 
     /// `RawGet`.
-    pub async fn get(&self, request: RawGetRequest, room: &AnswerRoom) -> RawGetResponse {
+    pub async fn get(&self, request: RawGetRequest, quota: &AnswerRoom) -> RawGetResponse {
         let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let command = |ctx| async move {
             self.check_stored_ttl(&ctx, &request.cf, &request.key).await?;
             let value = self.store.get(&ctx, &request.cf, &request.key).await?;
-            room.take(value.as_ref().map_or(0, Bytes::len))?;
+            quota.take(value.as_ref().map_or(0, Bytes::len))?;
             Ok(value)
         };
         match self.run(Command::RawGet, request.context, sample, command).await {
@@ -124,20 +125,20 @@ impl<S: AnyStorage> RawCommands<S> {
     }
 
     /// `RawBatchGet`: missing keys are left out.
-    pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
+    pub async fn batch_get(&self, request: RawBatchGetRequest, quota: &Arc<AnswerRoom>) -> RawBatchGetResponse {
         let sample = self.metrics.keys.consider(|| any_of(&request.keys).cloned());
         let RawBatchGetRequest { context, keys, cf } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let result = if keys.len() <= INLINE_GETS && self.clock.is_known() {
-            let store = self.store.with_quota(self.limited(room));
+            let store = self.store.with_quota(self.limited(quota));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
             self.run(Command::RawBatchGet, context, sample, command).await
         } else {
             let command = move |store: View<S>, ctx| store.batch_get(&ctx, &cf, &keys).now_or_never();
-            self.run_on_snapshot(Command::RawBatchGet, context, sample, room.client(), Some(room), command).await
+            self.run_on_snapshot(Command::RawBatchGet, context, sample, quota.client(), Some(quota), command).await
         };
-        room.keys.report(self.load_sink.as_ref(), region_id);
-        let (region_error, pairs) = answer_pairs(result);
+        quota.keys.report(self.load_sink.as_ref(), region_id);
+        let (region_error, pairs) = pair_fields(result);
         RawBatchGetResponse { region_error, pairs }
     }
 
@@ -149,11 +150,11 @@ impl<S: AnyStorage> RawCommands<S> {
             admit_ttls(&*self.clock, std::slice::from_mut(&mut ttl)).await?;
             self.store.put(&ctx, &cf, key, value, ttl).await
         };
-        let (region_error, error) = answer_nothing(self.run(Command::RawPut, context, sample, command).await);
+        let (region_error, error) = error_fields(self.run(Command::RawPut, context, sample, command).await);
         RawPutResponse { region_error, error }
     }
 
-    /// `RawBatchPut`; takes `ttls` and the older `ttl` for all pairs.
+    /// `RawBatchPut`; accepts `ttls`, or the deprecated `ttl` for all pairs.
     pub async fn batch_put(&self, request: RawBatchPutRequest) -> RawBatchPutResponse {
         let sample = self.metrics.keys.consider(|| Some(any_of(&request.pairs)?.key.clone()));
         let RawBatchPutRequest { context, pairs, cf, mut ttls, .. } = request;
@@ -167,7 +168,7 @@ impl<S: AnyStorage> RawCommands<S> {
             admit_ttls(&*self.clock, &mut ttls).await?;
             self.store.batch_put(&ctx, &cf, pairs, &ttls).await
         };
-        let (region_error, error) = answer_nothing(self.run(Command::RawBatchPut, context, sample, command).await);
+        let (region_error, error) = error_fields(self.run(Command::RawBatchPut, context, sample, command).await);
         RawBatchPutResponse { region_error, error }
     }
 
@@ -175,8 +176,7 @@ impl<S: AnyStorage> RawCommands<S> {
     pub async fn delete(&self, request: RawDeleteRequest) -> RawDeleteResponse {
         let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let command = |ctx| async move { self.store.delete(&ctx, &request.cf, request.key).await };
-        let (region_error, error) =
-            answer_nothing(self.run(Command::RawDelete, request.context, sample, command).await);
+        let (region_error, error) = error_fields(self.run(Command::RawDelete, request.context, sample, command).await);
         RawDeleteResponse { region_error, error }
     }
 
@@ -185,7 +185,7 @@ impl<S: AnyStorage> RawCommands<S> {
         let sample = self.metrics.keys.consider(|| any_of(&request.keys).cloned());
         let command = |ctx| async move { self.store.batch_delete(&ctx, &request.cf, request.keys).await };
         let (region_error, error) =
-            answer_nothing(self.run(Command::RawBatchDelete, request.context, sample, command).await);
+            error_fields(self.run(Command::RawBatchDelete, request.context, sample, command).await);
         RawBatchDeleteResponse { region_error, error }
     }
 
@@ -193,12 +193,12 @@ impl<S: AnyStorage> RawCommands<S> {
     pub async fn delete_range(&self, request: RawDeleteRangeRequest) -> RawDeleteRangeResponse {
         let RawDeleteRangeRequest { context, start_key, end_key, cf } = request;
         let command = |ctx| async move { self.store.delete_range(&ctx, &cf, start_key, end_key).await };
-        let (region_error, error) = answer_nothing(self.run(Command::RawDeleteRange, context, None, command).await);
+        let (region_error, error) = error_fields(self.run(Command::RawDeleteRange, context, None, command).await);
         RawDeleteRangeResponse { region_error, error }
     }
 
-    /// `RawScan`, forward or reverse; the range is cut to the region, in which a reverse scan must start.
-    pub async fn scan(&self, request: RawScanRequest, room: &Arc<AnswerRoom>) -> RawScanResponse {
+    /// `RawScan`, forward or reverse. The range is clamped to the region, in which a reverse scan must start.
+    pub async fn scan(&self, request: RawScanRequest, quota: &Arc<AnswerRoom>) -> RawScanResponse {
         let sample = self.metrics.keys.consider(|| Some(request.start_key.clone()));
         let RawScanRequest { context, start_key, limit, key_only, cf, reverse, end_key } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
@@ -207,9 +207,10 @@ impl<S: AnyStorage> RawCommands<S> {
             Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
             Err(error) => Some(Err(error)),
         };
-        let result = self.run_on_snapshot(Command::RawScan, context, sample, room.client(), Some(room), command).await;
-        room.keys.report(self.load_sink.as_ref(), region_id);
-        let (region_error, kvs) = answer_pairs(result);
+        let result =
+            self.run_on_snapshot(Command::RawScan, context, sample, quota.client(), Some(quota), command).await;
+        quota.keys.report(self.load_sink.as_ref(), region_id);
+        let (region_error, kvs) = pair_fields(result);
         RawScanResponse { region_error, kvs }
     }
 
@@ -218,16 +219,18 @@ impl<S: AnyStorage> RawCommands<S> {
         &self,
         request: RawScanRequest,
         max_bytes: usize,
-        room: &Arc<AnswerRoom>,
+        quota: &Arc<AnswerRoom>,
     ) -> PageResponse<RawScanResponse> {
         let sample = self.metrics.keys.consider(|| Some(request.start_key.clone()));
         let max_bytes = if self.max_response_bytes == 0 { max_bytes } else { max_bytes.min(self.max_response_bytes) };
-        let (context, clock, quota) = (request.context.clone(), self.clock.clone(), room.clone());
+        let (context, clock, memory) = (request.context.clone(), self.clock.clone(), quota.clone());
         let command = move |store: View<S>, ctx| {
             let region = store.storage().reader(&ctx, ReadFrom::Leader).now_or_never()?;
-            Some(region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*quota)))
+            Some(
+                region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*memory)),
+            )
         };
-        self.run_on_snapshot(Command::RawScan, context, sample, room.client(), Some(room), command)
+        self.run_on_snapshot(Command::RawScan, context, sample, quota.client(), Some(quota), command)
             .await
             .unwrap_or_else(|failure| {
                 RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into()
@@ -236,7 +239,7 @@ impl<S: AnyStorage> RawCommands<S> {
 
     /// `RawBatchScan`: the pairs of all ranges, one range after the other. As in TiKV, a range without an end stops
     /// where the next one starts.
-    pub async fn batch_scan(&self, request: RawBatchScanRequest, room: &Arc<AnswerRoom>) -> RawBatchScanResponse {
+    pub async fn batch_scan(&self, request: RawBatchScanRequest, quota: &Arc<AnswerRoom>) -> RawBatchScanResponse {
         let sample = self.metrics.keys.consider(|| Some(any_of(&request.ranges)?.start_key.clone()));
         let RawBatchScanRequest { context, ranges, each_limit, key_only, cf, reverse } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
@@ -252,9 +255,9 @@ impl<S: AnyStorage> RawCommands<S> {
             .collect();
         let command = move |store: View<S>, ctx| store.batch_scan(&ctx, &cf, &scans).now_or_never();
         let result =
-            self.run_on_snapshot(Command::RawBatchScan, context, sample, room.client(), Some(room), command).await;
-        room.keys.report(self.load_sink.as_ref(), region_id);
-        let (region_error, kvs) = answer_pairs(result);
+            self.run_on_snapshot(Command::RawBatchScan, context, sample, quota.client(), Some(quota), command).await;
+        quota.keys.report(self.load_sink.as_ref(), region_id);
+        let (region_error, kvs) = pair_fields(result);
         RawBatchScanResponse { region_error, kvs }
     }
 
@@ -273,7 +276,7 @@ impl<S: AnyStorage> RawCommands<S> {
     }
 
     /// `RawCompareAndSwap`.
-    pub async fn compare_and_swap(&self, request: RawCasRequest, room: &AnswerRoom) -> RawCasResponse {
+    pub async fn compare_and_swap(&self, request: RawCasRequest, quota: &AnswerRoom) -> RawCasResponse {
         let sample = self.metrics.keys.consider(|| Some(request.key.clone()));
         let RawCasRequest { context, key, value, previous_not_exist, previous_value, cf, mut ttl, delete } = request;
         if delete {
@@ -285,9 +288,10 @@ impl<S: AnyStorage> RawCommands<S> {
             admit_ttls(&*self.clock, std::slice::from_mut(&mut ttl)).await?;
             self.check_stored_ttl(&ctx, &cf, &key).await?;
             let outcome = self.store.compare_and_swap(&ctx, &cf, key, value, previous, ttl).await?;
-            let taken = room.take(outcome.previous.as_ref().map_or(0, Bytes::len));
-            // What was done has to be told. The value that it replaced is the one that the request brought.
-            if outcome.succeeded { Ok(outcome) } else { taken.map(|()| outcome) }
+            let charged = quota.take(outcome.previous.as_ref().map_or(0, Bytes::len));
+            // A successful swap must be reported even if the quota is exhausted. Its previous value is the one that the
+            // request carried.
+            if outcome.succeeded { Ok(outcome) } else { charged.map(|()| outcome) }
         };
         let result = self.run(Command::RawCompareAndSwap, context, sample, command).await;
         match result {
@@ -297,7 +301,7 @@ impl<S: AnyStorage> RawCommands<S> {
                 previous_value: previous.unwrap_or_default(),
                 ..Default::default()
             },
-            // The text keeps a client from repeating the request.
+            // The error text keeps a client from retrying the request.
             Err(Failure::Region(error)) if is_undetermined(&error) => {
                 RawCasResponse { error: error.message.clone(), region_error: Some(*error), ..Default::default() }
             }
@@ -341,7 +345,7 @@ impl<S: AnyStorage> RawCommands<S> {
         Ok(ttl)
     }
 
-    /// Fails in the same case. A value that is written after this check counts as unexpired.
+    /// Fails if the key has a TTL while the time is unknown. A value written after this check counts as unexpired.
     async fn check_stored_ttl(&self, ctx: &Context, cf: &str, key: &[u8]) -> storage::Result<()> {
         if !self.clock.is_known() {
             // Boxed, so that this rare path does not enlarge every request's future.
@@ -350,7 +354,7 @@ impl<S: AnyStorage> RawCommands<S> {
         Ok(())
     }
 
-    /// Runs a command on the calling thread and counts it. An `async fn` would hold the large context twice.
+    /// Runs a command on the calling thread and records its metrics. An `async fn` would hold the large context twice.
     fn run<T, F, R>(
         &self,
         name: Command,
@@ -378,7 +382,8 @@ impl<S: AnyStorage> RawCommands<S> {
                     )),
                     Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
                     Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
-                    // As text, because official clients would repeat the write, and the panic, after a region error.
+                    // As text, because after a region error official clients would retry the write and panic the
+                    // command again.
                     Err(reason) if name.is_write() => {
                         Err(Failure::Text(storage::Error::Undetermined { reason }.to_string()))
                     }
@@ -395,37 +400,37 @@ impl<S: AnyStorage> RawCommands<S> {
         }
     }
 
-    /// Takes a snapshot, then runs a command on it in the pool for blocking work. `room` is for answers of many pairs.
+    /// Takes a snapshot, then runs a command on it in the blocking pool. `quota` is for responses with many pairs.
     async fn run_on_snapshot<T, F>(
         &self,
         name: Command,
         ctx: Option<Context>,
         sample: Option<Box<Candidate>>,
         client: Client,
-        room: Option<&Arc<AnswerRoom>>,
+        quota: Option<&Arc<AnswerRoom>>,
         command: F,
     ) -> Result<T, Failure>
     where
         T: Send + 'static,
         F: FnOnce(View<S>, Context) -> Option<storage::Result<T>> + Send + 'static,
     {
-        let walk = |ctx| async move {
-            let turn = self.walks.turn(client).await?;
+        let read = |ctx| async move {
+            let permit = self.walks.turn(client).await?;
             let RegionReader { reader, start_key, end_key, .. } =
                 self.store.storage().reader(&ctx, ReadFrom::Replica { ts: 0 }).await?;
             let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };
             let view = SnapshotStorage { reader: Arc::new(reader), start_key, end_key };
             let mut store = RawStore::new(view, self.store.limits().clone(), self.clock.clone());
-            if let Some(room) = room {
-                store = store.with_quota(self.limited(room));
+            if let Some(quota) = quota {
+                store = store.with_quota(self.limited(quota));
             }
-            let walk = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
-            turn.walk(walk).await?
+            let scan = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
+            permit.walk(scan).await?
         };
         let limited = |ctx| {
-            tokio::time::timeout(LONGEST_WALK, walk(ctx)).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded())))
+            tokio::time::timeout(LONGEST_WALK, read(ctx)).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded())))
         };
-        // Boxed for the same reason as commands of transactions.
+        // Boxed, so that this large future does not enlarge that of every other command.
         self.run(name, ctx, sample, |ctx| Box::pin(limited(ctx))).await
     }
 }
@@ -438,11 +443,11 @@ fn with_encoded_bounds(mut error: Box<errorpb::Error>) -> Failure {
     Failure::Region(error)
 }
 
-fn answer_nothing(result: Result<(), Failure>) -> (Option<errorpb::Error>, String) {
+fn error_fields(result: Result<(), Failure>) -> (Option<errorpb::Error>, String) {
     result.err().map_or((None, String::new()), Failure::fields)
 }
 
-fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, Vec<KvPair>) {
+fn pair_fields(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, Vec<KvPair>) {
     match result {
         Ok(pairs) => {
             (None, pairs.into_iter().map(|(key, value)| KvPair { key, value, ..Default::default() }).collect())
@@ -451,10 +456,10 @@ fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, 
     }
 }
 
-/// The raw commands on a snapshot that was taken already.
+/// The raw commands on an existing snapshot.
 type View<S> = RawStore<SnapshotStorage<TtlGuard<<RawKeys<S> as AnyStorage>::Reader>>>;
 
-/// A storage that always reads from the same snapshot and takes no writes.
+/// A read-only storage that always reads from the same snapshot.
 pub struct SnapshotStorage<R> {
     reader: Arc<R>,
     start_key: Bytes,
@@ -468,8 +473,8 @@ impl<R> Clone for SnapshotStorage<R> {
 }
 
 impl<R> SnapshotStorage<R> {
-    /// Rejects a reverse scan that starts above the region. The official Rust client (0.4) sends one to the region of its
-    /// lower bound, and would take that region's last keys for the last keys of the range.
+    /// Rejects a reverse scan that starts above the region. The official Rust client (0.4) sends such a scan to the
+    /// region of its lower bound, and would mistake that region's last keys for the last keys of the range.
     fn check_start(&self, ctx: &Context, scan: &Scan) -> storage::Result<()> {
         let (key, region_id, start_key, end_key) = (&scan.start_key, ctx.region_id, &self.start_key, &self.end_key);
         if !scan.reverse || end_key.is_empty() || (!key.is_empty() && key <= end_key) {

@@ -1,13 +1,15 @@
-//! From an error of the storage layer to the two places where a response can carry it.
+//! Maps a storage error to one of the two response fields that can carry it.
 //!
-//! Region errors go into `region_error`: clients refresh what they know of the region and try again. Everything else is a
-//! text in `error`, which ends the client's call. Responses that are a list of pairs have no such field, and most clients do not
-//! look for the one in the pairs: they would show one pair with an empty key, or no pair at all. There the text goes into
-//! the one region error that all of them show to their user and that none repeats, `RaftEntryTooLarge`. These errors of the storage layer change sides here:
+//! Region errors go into `region_error`: clients refresh their region cache and retry. Any other error is a text in
+//! `error`, which fails the client's call. Responses that are a list of key-value pairs have no such field, and most
+//! clients ignore the error field of a pair: they would show one pair with an empty key, or no pair at all. There the
+//! text goes into `RaftEntryTooLarge`, the only region error that all clients show to the user and none retries.
 //!
-//! - a value over the limit becomes `RaftEntryTooLarge`, which clients know as "this write will never fit";
+//! These storage errors become region errors:
+//!
+//! - a value over the limit becomes `RaftEntryTooLarge`, which clients treat as a write that can never fit;
 //! - a full disk becomes `DiskFull`;
-//! - a read that the store's stop cut off answers as if the region were no longer here, so that clients look for it elsewhere;
+//! - a read interrupted by the store's shutdown becomes `RegionNotFound`, so that clients try another store;
 //! - a write with an unknown outcome becomes `UndeterminedResult`, which `undetermined.rs` adapts to the client.
 
 use proto::errorpb;
@@ -24,7 +26,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Sorts `error`, which `command` got from region `region_id`.
+    /// Classifies `error`, which `command` got from region `region_id`.
     pub fn new(error: storage::Error, command: Command, region_id: u64) -> Self {
         if let Some(undetermined) = error.to_undetermined().filter(|_| command.is_write()) {
             return Self::Region(Box::new(undetermined));
@@ -45,7 +47,7 @@ impl Failure {
         Self::Region(Box::new(region))
     }
 
-    /// As the pair of response fields `region_error`, `error`.
+    /// Converts to the response fields `region_error` and `error`.
     pub fn fields(self) -> (Option<errorpb::Error>, String) {
         match self {
             Self::Region(error) => (Some(*error), String::new()),
@@ -53,7 +55,7 @@ impl Failure {
         }
     }
 
-    /// For responses that have no `error` field.
+    /// Converts to a region error, for responses that have no `error` field.
     pub fn region_error(self) -> errorpb::Error {
         match self {
             Self::Region(error) => *error,

@@ -1,4 +1,4 @@
-//! Routes the RPCs of `tikvpb.Tikv`: the generated server takes all but those that carry unsupported commands or
+//! Routes the RPCs of `tikvpb.Tikv`: the generated server handles all except those that carry unsupported commands or
 //! extra fields.
 
 use std::convert::Infallible;

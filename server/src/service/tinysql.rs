@@ -11,7 +11,7 @@ use proto::tinykvpb::{CheckTxnStatusRequest, CheckTxnStatusResponse};
 use storage::kv::AnyStorage;
 use tonic::{Request, Response, Status};
 
-use super::Answer;
+use super::RpcResult;
 use super::answers::{AnswerMemory, Unsent};
 use super::txn::TxnCommands;
 
@@ -44,7 +44,7 @@ fn cause(error: &kvrpcpb::KeyError) -> &str {
 
 #[tonic::async_trait]
 impl<S: AnyStorage> TinyKv for TinySql<S> {
-    async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
+    async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> RpcResult<PrewriteResponse> {
         const ROLLBACK: i32 = 2;
         const LOCK: i32 = 3;
         let (room, mut prewrite) = (self.answers.room(request.remote_addr()), request.into_inner());
@@ -58,7 +58,7 @@ impl<S: AnyStorage> TinyKv for TinySql<S> {
         Ok(Unsent::response(self.txn.run(prewrite, &room).await, room))
     }
 
-    async fn kv_check_txn_status(&self, request: Request<CheckTxnStatusRequest>) -> Answer<CheckTxnStatusResponse> {
+    async fn kv_check_txn_status(&self, request: Request<CheckTxnStatusRequest>) -> RpcResult<CheckTxnStatusResponse> {
         let room = self.answers.room(request.remote_addr());
         let CheckTxnStatusRequest { context, primary_key, lock_ts, current_ts } = request.into_inner();
         // In TinyKV a transaction that nothing is known of is rolled back at once.

@@ -1,7 +1,8 @@
-//! The `Kv*` commands: requests of transactions, handed to [`storage::txn`], which answers them in the protocol's own messages.
+//! The `Kv*` commands: passes transactional requests to [`storage::txn`], which returns the protocol's own responses.
 //!
-//! Commands on single keys run on the calling thread. Those that walk over many first take their snapshot without blocking anything and then
-//! work in the pool for blocking work. Those that write many keys do all of it there, and so do those whose key turns out to have very many records.
+//! Commands on a few keys run on the calling thread. Scans take their snapshot asynchronously and then read it in the
+//! blocking pool. Commands that write many keys run entirely in that pool, as do those whose key turns out to have very
+//! many MVCC records. An [`AnswerRoom`] is the memory quota of one response.
 
 use std::any::Any;
 use std::future::poll_fn;
@@ -44,7 +45,7 @@ use crate::stopwatch::Stopwatch;
 
 /// Commands on up to this many keys run on the calling thread.
 const INLINE_KEYS: usize = 256;
-/// Records that are passed there at a time: about a millisecond's work.
+/// The MVCC records that a command may scan per poll on the calling thread: about a millisecond of work.
 pub(super) const INLINE_RECORDS: usize = 4096;
 
 /// The response to a command. `C::Response` does not resolve through the released supertrait of [`Rpc`].
@@ -55,7 +56,7 @@ pub(super) type ResponseOf<C> = <C as AnyCommand>::Response;
 pub trait Rpc: Command {
     /// Its name in the metrics.
     const NAME: metrics::Command;
-    /// Whether it may walk over many keys. It only reads then.
+    /// Whether it may scan many keys. Such a command is read-only.
     const WALKS: bool;
     /// Whether the keys of its scan count as the region's load. Those of GC and debugging commands do not.
     const IS_LOAD: bool =
@@ -94,7 +95,7 @@ rpcs!(
     Dag = Coprocessor true,
 );
 
-/// The key that stands for a request in the heatmap. A range read describes no keys, so its start is used.
+/// The key that represents a request in the heatmap. A range read lists no keys, so its start key is used.
 fn key_of<C: Rpc>(request: &C) -> Option<Bytes> {
     let any: &dyn Any = request;
     if let Some(scan) = any.downcast_ref::<ScanRequest>() {
@@ -128,25 +129,27 @@ impl RegionRpc for FlashbackToVersionRequest {
 #[derive(Clone)]
 pub struct TxnCommands<S> {
     store: TxnStore<S>,
-    /// Id of the cluster that requests may name; 0 = not known, not checked.
+    /// The cluster id that requests are checked against; 0 = unknown, not checked.
     cluster_id: u64,
+    /// Limits concurrent scans and other work in the blocking pool.
     walks: Walks,
     load_sink: Option<LoadSink>,
     /// `None` outside a cluster.
     pub(super) range_deletions: Option<Arc<client::RangeDeletionAnnouncer>>,
-    /// When the commands' message was read, if they have come in a batch.
+    /// When the commands' message was read, if they arrived in a batch.
     arrived: Option<Instant>,
     metrics: Arc<Metrics>,
 }
 
 impl<S: AnyStorage> TxnCommands<S> {
-    /// Commands over `storage`. There must be no others for the same one: they keep each other's writes apart.
+    /// Creates the commands over `storage`. Create only one per storage, because its latches serialize conflicting
+    /// writes.
     pub fn new(storage: S, limits: Limits, cluster_id: u64, walks: Walks, metrics: Arc<Metrics>) -> Self {
         let store = TxnStore::new(storage, limits).with_waiting(Arc::new(SystemClock), LockWaits::default());
         Self { store, cluster_id, walks, load_sink: None, range_deletions: None, arrived: None, metrics }
     }
 
-    /// The same for the commands of one batch.
+    /// A handle for the commands of one batch, whose message was read at `arrived`.
     pub(super) fn arrived_at(&self, arrived: Option<Instant>) -> Self {
         Self { arrived, ..self.clone() }
     }
@@ -155,38 +158,42 @@ impl<S: AnyStorage> TxnCommands<S> {
         Self { load_sink, ..self }
     }
 
-    /// The same in a cluster: commits may be promised, and others look for deadlocks among `waits`.
+    /// Configures the commands for a cluster: `timestamps` enables async commit, and `waits` is exposed to deadlock
+    /// detection.
     pub fn in_cluster(self, timestamps: Arc<dyn Timestamps>, waits: LockWaits) -> Self {
         let store = self.store.with_timestamps(timestamps).with_waiting(Arc::new(SystemClock), waits);
         Self { store, ..self }
     }
 
-    /// What they run on.
+    /// The transactional store that the commands run on.
     pub fn store(&self) -> &TxnStore<S> {
         &self.store
     }
 
-    /// Answers one request. Errors are in the answer; `room` is what it takes.
+    /// Runs one request. The response carries any error, and its memory is charged to `quota`.
     ///
-    /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
-    pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
+    /// The future is boxed: some are large, and a caller that serves all kinds of requests would otherwise copy as much
+    /// memory for the smallest.
+    pub fn run<'a, C: Rpc>(&'a self, request: C, quota: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
         // Decided outside the future, so that each command compiles only the path that it takes.
         if C::WALKS {
-            self.run_with(request, room, |ctx, request| self.walk(ctx, request, room.clone()))
+            self.run_with(request, quota, |ctx, request| self.run_scan(ctx, request, quota.clone()))
         } else {
-            self.run_with(request, room, |ctx, request| self.run_here(ctx, request, room))
+            self.run_with(request, quota, |ctx, request| self.run_inline_or_offload(ctx, request, quota))
         }
     }
 
     fn run_with<'a, C: Rpc, F: Future<Output = ResponseOf<C>> + Send>(
         &'a self,
         request: C,
-        room: &'a AnswerRoom,
+        quota: &'a AnswerRoom,
         execute: impl FnOnce(Context, C) -> F + Send + 'a,
     ) -> BoxFuture<'a, ResponseOf<C>> {
         // Pinned in place, because each combinator would copy the whole future.
         Box::pin(async move {
-            panics::catch(C::NAME, pin!(self.answer(request, room, execute))).await.unwrap_or_else(panics::response)
+            panics::catch(C::NAME, pin!(self.run_measured(request, quota, execute)))
+                .await
+                .unwrap_or_else(panics::response)
         })
     }
 
@@ -195,10 +202,10 @@ impl<S: AnyStorage> TxnCommands<S> {
         context::check(ctx, self.cluster_id)
     }
 
-    async fn answer<C: Rpc, F: Future<Output = ResponseOf<C>>>(
+    async fn run_measured<C: Rpc, F: Future<Output = ResponseOf<C>>>(
         &self,
         mut request: C,
-        room: &AnswerRoom,
+        quota: &AnswerRoom,
         execute: impl FnOnce(Context, C) -> F,
     ) -> ResponseOf<C> {
         let mut stopwatch = Stopwatch::start(self.arrived);
@@ -208,20 +215,20 @@ impl<S: AnyStorage> TxnCommands<S> {
         let running = pin!(async move {
             match context::check(&ctx, self.cluster_id) {
                 Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
-                Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, room).await {
-                    Some(answer) => answer,
+                Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, quota).await {
+                    Some(response) => response,
                     None => execute(ctx, request).await,
                 },
             }
         });
         let mut guard = self.metrics.abandon_guard(C::NAME, stopwatch.started);
-        let answer = stopwatch.time(running).await;
+        let response = stopwatch.time(running).await;
         guard.disarm();
-        self.metrics.finish(C::NAME, region_id, &stopwatch, answer.is_misplaced());
-        if let Some(sample) = sample.filter(|_| !answer.is_misplaced()) {
+        self.metrics.finish(C::NAME, region_id, &stopwatch, response.is_misplaced());
+        if let Some(sample) = sample.filter(|_| !response.is_misplaced()) {
             self.metrics.keys.add(*sample, region_id, C::NAME, true);
         }
-        answer
+        response
     }
 
     /// Checks the context of a request that runs several commands, and records it in the metrics once.
@@ -241,8 +248,8 @@ impl<S: AnyStorage> TxnCommands<S> {
     }
 
     /// Like [`run`](Self::run), for a request that processes a whole region.
-    pub async fn run_on_region<C: RegionRpc>(&self, mut request: C, room: &AnswerRoom) -> C::Response {
-        self.run_in_pool(C::NAME, request.take_context(), room, |store, ctx| {
+    pub async fn run_on_region<C: RegionRpc>(&self, mut request: C, quota: &AnswerRoom) -> C::Response {
+        self.run_in_pool(C::NAME, request.take_context(), quota, |store, ctx| {
             Box::pin(async move { keyspace::run_on_region(&store, &ctx, request).await })
         })
         .await
@@ -253,14 +260,14 @@ impl<S: AnyStorage> TxnCommands<S> {
         &self,
         name: metrics::Command,
         ctx: Context,
-        room: &AnswerRoom,
+        quota: &AnswerRoom,
         work: impl FnOnce(TxnStore<S>, Context) -> BoxFuture<'static, A>,
     ) -> A {
         let (mut stopwatch, region_id) = (Stopwatch::start(self.arrived), ctx.region_id);
         let response = match context::check(&ctx, self.cluster_id) {
             Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
             Ok(()) => {
-                let running = self.walks.run_as(room.client(), Kind::Write, work(self.store.clone(), ctx));
+                let running = self.walks.run_as(quota.client(), Kind::Write, work(self.store.clone(), ctx));
                 // Boxed, so that this rare path does not enlarge the future of every batched command.
                 match stopwatch.time(Box::pin(panics::catch(name, running)).as_mut()).await {
                     Ok(result) => result.unwrap_or_else(A::failed),
@@ -272,15 +279,15 @@ impl<S: AnyStorage> TxnCommands<S> {
         response
     }
 
-    /// Runs a command on the calling thread, unless others would have to wait for long.
-    async fn run_here<C: Rpc>(&self, ctx: Context, request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
+    /// Runs a command on the calling thread, or in the blocking pool if it would delay other requests for too long.
+    async fn run_inline_or_offload<C: Rpc>(&self, ctx: Context, request: C, quota: &Arc<AnswerRoom>) -> ResponseOf<C> {
         if request.describe().keys.len() <= INLINE_KEYS {
-            match self.try_inline(&ctx, &request, &**room).await {
+            match self.try_inline(&ctx, &request, &**quota).await {
                 Err(storage::Error::ManyRecords) => {}
-                ran => return self.store.respond(&ctx, ran),
+                result => return self.store.respond(&ctx, result),
             }
         }
-        Box::pin(self.run_aside(ctx, request, room.clone())).await
+        Box::pin(self.run_offloaded(ctx, request, quota.clone())).await
     }
 
     /// Fails with `ManyRecords` if the command would occupy the calling thread for too long.
@@ -294,46 +301,46 @@ impl<S: AnyStorage> TxnCommands<S> {
         poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await
     }
 
-    async fn run_aside<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
-        let (store, client) = (self.store.clone(), room.client());
-        let running = Box::pin(async move { store.run(&ctx, request, &*room).await });
-        let too_late = |_| match <C as AnyCommand>::KIND.writes() {
+    async fn run_offloaded<C: Rpc>(&self, ctx: Context, request: C, quota: Arc<AnswerRoom>) -> ResponseOf<C> {
+        let (store, client) = (self.store.clone(), quota.client());
+        let running = Box::pin(async move { store.run(&ctx, request, &*quota).await });
+        let on_timeout = |_| match <C as AnyCommand>::KIND.writes() {
             true => {
                 Err(storage::Error::Undetermined { reason: format!("the command took more than {LONGEST_WALK:?}") })
             }
             false => Err(deadline_exceeded()),
         };
         let kind = if <C as AnyCommand>::KIND.writes() { Kind::Write } else { Kind::Read };
-        let ran = tokio::time::timeout(LONGEST_WALK, self.walks.run_as(client, kind, running)).await;
-        ran.unwrap_or_else(too_late).unwrap_or_else(ResponseOf::<C>::failed)
+        let result = tokio::time::timeout(LONGEST_WALK, self.walks.run_as(client, kind, running)).await;
+        result.unwrap_or_else(on_timeout).unwrap_or_else(ResponseOf::<C>::failed)
     }
 
-    async fn walk<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
+    async fn run_scan<C: Rpc>(&self, ctx: Context, request: C, quota: Arc<AnswerRoom>) -> ResponseOf<C> {
         let ctx = &ctx;
-        let walked = async {
+        let scan = async {
             if const { matches!(C::NAME, metrics::Command::KvBatchGet) }
                 && (1..=INLINE_GETS).contains(&request.describe().keys.len())
             {
                 // Boxed, so that the other commands do not compile this future.
-                match self.try_inline(ctx, &request, &Inline(room.clone())).boxed().await {
-                    Err(storage::Error::ManyRecords) => room.restart(),
+                match self.try_inline(ctx, &request, &Inline(quota.clone())).boxed().await {
+                    Err(storage::Error::ManyRecords) => quota.restart(),
                     result => return result,
                 }
             }
-            let turn = self.walks.turn(room.client()).await?;
+            let permit = self.walks.turn(quota.client()).await?;
             let prepared = self.store.prepare(ctx, request).await?;
-            let (_awaited, room) = (Awaited(&room), room.clone());
-            turn.walk(move || prepared.execute(&*room)).await?
+            let (_awaited, quota) = (Awaited(&quota), quota.clone());
+            permit.walk(move || prepared.execute(&*quota)).await?
         };
         let limit = match ctx.max_execution_duration_ms {
             0 => LONGEST_WALK,
             millis => LONGEST_WALK.min(Duration::from_millis(millis)),
         };
-        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(|_| Err(deadline_exceeded()));
+        let result = tokio::time::timeout(limit, scan).await.unwrap_or_else(|_| Err(deadline_exceeded()));
         if C::IS_LOAD {
-            room.keys.report(self.load_sink.as_ref(), ctx.region_id);
+            quota.keys.report(self.load_sink.as_ref(), ctx.region_id);
         }
-        self.store.respond(ctx, walked)
+        self.store.respond(ctx, result)
     }
 }
 
@@ -360,21 +367,21 @@ mod tests {
     impl Hooks for Slow {
         async fn before_read(&self, ctx: &Context) -> storage::Result<()> {
             if ctx.region_id == 7 {
-                let may_go_on = self.0.lock().unwrap().recv_timeout(Duration::from_secs(60));
-                may_go_on.map_err(|_| storage::Error::Stopped)?;
+                let resumed = self.0.lock().unwrap().recv_timeout(Duration::from_secs(60));
+                resumed.map_err(|_| storage::Error::Stopped)?;
             }
             Ok(())
         }
     }
 
-    /// Commands over a slow storage, and what lets one of its readers go on.
+    /// Commands over a slow storage, and a sender that unblocks one read per message.
     #[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
     fn slow(engine: MemEngine) -> (TxnCommands<TestStorage>, mpsc::Sender<()>, Arc<AnswerMemory>) {
-        let (go_on, may_go_on) = mpsc::channel();
-        let storage = TestStorage::new(engine).with_hooks(Arc::new(Slow(Mutex::new(may_go_on))));
+        let (resume, resumed) = mpsc::channel();
+        let storage = TestStorage::new(engine).with_hooks(Arc::new(Slow(Mutex::new(resumed))));
         let metrics = Arc::new(Metrics::new());
         let memory = AnswerMemory::new(1 << 20, &metrics);
-        (TxnCommands::new(storage, Limits::default(), 0, Walks::default(), metrics), go_on, memory)
+        (TxnCommands::new(storage, Limits::default(), 0, Walks::default(), metrics), resume, memory)
     }
 
     #[tokio::test]
@@ -385,29 +392,29 @@ mod tests {
             records.put(Cf::Write, Key::new(b"hot").at(ts), record.encode_to_vec());
         }
         engine.write(records, Durability::Sync).unwrap();
-        let (commands, go_on, memory) = slow(engine);
+        let (commands, resume, memory) = slow(engine);
         let context = Some(Context { region_id: 7, ..Default::default() });
         let hot = GetRequest { context, key: "hot".into(), version: u64::MAX, ..Default::default() };
-        let (others, room) = (commands.clone(), memory.room(None));
-        // The first attempt is made here, and ends by itself.
-        go_on.send(()).unwrap();
-        let hot = tokio::spawn(async move { others.run(hot, &room).await });
+        let (others, quota) = (commands.clone(), memory.room(None));
+        // The first attempt runs inline and stops at the scan limit.
+        resume.send(()).unwrap();
+        let hot = tokio::spawn(async move { others.run(hot, &quota).await });
         tokio::task::yield_now().await;
         let get = GetRequest { key: "k".into(), version: 9, ..Default::default() };
         assert!(commands.run(get, &memory.room(None)).await.not_found);
         assert!(!hot.is_finished());
-        go_on.send(()).unwrap();
+        resume.send(()).unwrap();
         assert_eq!(hot.await.unwrap(), GetResponse { not_found: true, ..Default::default() });
     }
 
     #[tokio::test]
     async fn only_a_large_batch_get_waits_for_the_pool() {
-        let (commands, _go_on, memory) = slow(MemEngine::new());
-        let _all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
+        let (commands, _resume, memory) = slow(MemEngine::new());
+        let _all_permits = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
         for (keys, waits) in [(100, false), (INLINE_GETS + 1, true)] {
             let request = BatchGetRequest { keys: vec!["k".into(); keys], version: 9, ..Default::default() };
-            let room = memory.room(None);
-            assert_eq!(futures_util::poll!(commands.run(request, &room)).is_pending(), waits, "{keys} keys");
+            let quota = memory.room(None);
+            assert_eq!(futures_util::poll!(commands.run(request, &quota)).is_pending(), waits, "{keys} keys");
         }
     }
 
@@ -418,13 +425,13 @@ mod tests {
         records.put(Cf::Default, key.at(1), vec![0; 400 << 10]);
         engine.write(records, Durability::Sync).unwrap();
         let (commands, ..) = slow(engine);
-        let all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
+        let all_permits = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None))).await;
         let request = BatchGetRequest { keys: vec!["k".into(); 4], version: 9, ..Default::default() };
-        let room = AnswerMemory::new(64 << 20, &Metrics::new()).room(None);
-        let mut response = commands.run(request, &room);
+        let quota = AnswerMemory::new(64 << 20, &Metrics::new()).room(None);
+        let mut response = commands.run(request, &quota);
         assert!(futures_util::poll!(&mut response).is_pending());
-        drop(all_turns);
-        assert_eq!((response.await.pairs.len(), room.bytes() / (400 << 10)), (4, 4));
+        drop(all_permits);
+        assert_eq!((response.await.pairs.len(), quota.bytes() / (400 << 10)), (4, 4));
     }
 
     #[tokio::test]
@@ -436,25 +443,25 @@ mod tests {
             records.put(Cf::Write, key.at(2), row.encode_to_vec());
         }
         engine.write(records, Durability::Sync).unwrap();
-        let (commands, _go_on, memory) = slow(engine);
+        let (commands, _resume, memory) = slow(engine);
         let scan = tipb::Executor { tbl_scan: Some(Default::default()), ..Default::default() };
         let query = Dag(Request {
             context: Some(Context { max_execution_duration_ms: 100, ..Default::default() }),
             tp: 103,
             data: tipb::DagRequest { executors: vec![scan], ..Default::default() }.encode_to_vec().into(),
-            // A thousand million rows.
+            // One billion rows.
             ranges: vec![KeyRange::default(); 100_000],
             start_ts: 9,
         });
-        let answer = commands.run(query, &memory.room(None)).await;
-        assert_eq!(answer.region_error.expect("its time is over").message, "deadline is exceeded");
-        let all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None)));
-        assert!(tokio::time::timeout(Duration::from_secs(60), all_turns).await.is_ok(), "it still walks");
+        let response = commands.run(query, &memory.room(None)).await;
+        assert_eq!(response.region_error.expect("its time is over").message, "deadline is exceeded");
+        let all_permits = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None)));
+        assert!(tokio::time::timeout(Duration::from_secs(60), all_permits).await.is_ok(), "it still walks");
     }
 
     #[tokio::test]
     async fn who_writes_many_keys_holds_nobody_up() {
-        let (commands, go_on, memory) = slow(MemEngine::new());
+        let (commands, resume, memory) = slow(MemEngine::new());
         let mutation = |number: usize| Mutation { key: number.to_string().into(), ..Default::default() };
         let prewrite = PrewriteRequest {
             context: Some(Context { region_id: 7, ..Default::default() }),
@@ -462,13 +469,13 @@ mod tests {
             start_version: 1,
             ..Default::default()
         };
-        let (large, room) = (commands.clone(), memory.room(None));
-        let large = tokio::spawn(async move { large.run(prewrite, &room).await });
+        let (large, quota) = (commands.clone(), memory.room(None));
+        let large = tokio::spawn(async move { large.run(prewrite, &quota).await });
         tokio::task::yield_now().await;
-        // There is one thread for both.
+        // Both requests share the runtime's only thread.
         let get = GetRequest { key: "k".into(), version: 9, ..Default::default() };
         assert!(commands.run(get, &memory.room(None)).await.not_found);
-        go_on.send(()).unwrap();
+        resume.send(()).unwrap();
         assert_eq!(large.await.unwrap(), PrewriteResponse::default());
     }
 }

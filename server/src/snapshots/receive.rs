@@ -1,4 +1,4 @@
-//! From a stream to tables, verified.
+//! Receives a snapshot: a dedicated thread writes the chunks of a gRPC stream to SST files and verifies them.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,42 +16,44 @@ use super::{PIECE, PIECES_AHEAD, STALLED, SnapshotTraffic, TURN};
 use crate::service::incoming::Incoming;
 use crate::service::requests::Taken;
 
-/// What the writing thread is told.
-enum Piece {
-    /// With the memory that it takes.
+/// A message to the writer thread.
+enum WriterMessage {
+    /// A chunk, and its share of the memory quota for requests.
     Data(Bytes, Option<Taken>),
-    /// That was all. A channel that closes without it belongs to a stream that broke.
+    /// The snapshot is complete. If the channel closes without this message, the stream was interrupted.
     End,
 }
 
-/// How long the sender may take for what is missing of a piece. A stream on which hardly anything comes has a place that others wait for.
-struct Patience {
+/// The time that the sender has left to deliver the next [`PIECE`] bytes. A stalled stream must time out, because it
+/// holds a slot that other transfers wait for.
+struct StallTimeout {
     left: Duration,
-    of_piece: usize,
+    received: usize,
 }
 
-impl Default for Patience {
+impl Default for StallTimeout {
     fn default() -> Self {
-        Self { left: STALLED, of_piece: 0 }
+        Self { left: STALLED, received: 0 }
     }
 }
 
-impl Patience {
-    /// So many bytes have come, after the store has waited for them. What it takes for itself does not count.
-    fn came(&mut self, bytes: usize, waited: Duration) {
-        self.of_piece += bytes;
+impl StallTimeout {
+    /// Records that `bytes` arrived after a wait of `waited`. The receiver's own processing time does not count.
+    fn record(&mut self, bytes: usize, waited: Duration) {
+        self.received += bytes;
         self.left = self.left.saturating_sub(waited);
-        if self.of_piece >= PIECE {
+        if self.received >= PIECE {
             *self = Self::default();
         }
     }
 }
 
 impl SnapshotTraffic {
-    /// Receives the rest of a snapshot whose message has come. Returns it when all of it is here, and durable.
+    /// Receives the data of the snapshot that `message` announced. Returns the snapshot once it is complete and
+    /// durable.
     ///
     /// # Errors
-    /// What the sender is told: there is no room now, or what has come is not the snapshot.
+    /// The status for the sender: the store has no capacity now, the stream failed or stalled, or the data is invalid.
     pub async fn receive(
         &self,
         message: RaftMessage,
@@ -67,14 +69,14 @@ impl SnapshotTraffic {
         chunks: &mut Incoming<SnapshotChunk>,
         check_space: impl Fn() -> Result<(), Status>,
     ) -> Result<ReceivedSnapshot, Status> {
-        let began = Instant::now();
+        let started = Instant::now();
         let (region, from) = (message.region_id, message.from_peer.unwrap_or_default().store_id);
         let received = self.try_receive(message, chunks, check_space).await;
-        self.shared.receiving.record(began, received.is_ok());
+        self.shared.receiving.record(started, received.is_ok());
         match &received {
             Ok((_, bytes)) => {
-                info!(self.shared.log, "received a snapshot"; "region" => region, "from_store" => from, "bytes" => bytes,
-                    "seconds" => format!("{:.2}", began.elapsed().as_secs_f64()));
+                info!(self.shared.log, "received a snapshot"; "region" => region, "from_store" => from,
+                    "bytes" => bytes, "seconds" => format!("{:.2}", started.elapsed().as_secs_f64()));
             }
             Err(status) => {
                 warn!(self.shared.log, "failed to receive a snapshot"; "region" => region, "from_store" => from,
@@ -102,22 +104,23 @@ impl SnapshotTraffic {
         let peer_id = message.to_peer.unwrap_or_default().id;
         let sink = self.shared.store.receive(message);
         let sink = sink.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (pieces, waiting) = mpsc::channel(PIECES_AHEAD);
-        // The thread may write on for a while when the stream has broken and nobody waits for it any more. Until it ends, it has its place.
+        let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
+        // The thread may keep writing after the stream has failed and this future is gone, so it holds the slot until
+        // it ends.
         let work = move || {
-            let written = write(sink, waiting);
+            let written = write(sink, receiver);
             drop(slot);
             written
         };
         let writer = run_aside("snapshot-receive", work).map_err(Status::resource_exhausted)?;
-        let (mut bytes, mut patience) = (0, Patience::default());
-        let broke = loop {
-            let asked = Instant::now();
-            let (chunk, taken) = match tokio::time::timeout(patience.left, chunks.next()).await {
+        let (mut bytes, mut timeout) = (0, StallTimeout::default());
+        let stream_error = loop {
+            let wait_started = Instant::now();
+            let (chunk, reservation) = match tokio::time::timeout(timeout.left, chunks.next()).await {
                 Ok(Ok(Some(chunk))) => chunk,
                 Ok(Ok(None)) => {
-                    // If the writer is gone, its result says why.
-                    let _ = pieces.send(Piece::End).await;
+                    // If the writer has exited, its result has the reason.
+                    let _ = sender.send(WriterMessage::End).await;
                     break None;
                 }
                 Ok(Err(status)) => break Some(status),
@@ -130,15 +133,15 @@ impl SnapshotTraffic {
             };
             bytes += chunk.data.len() as u64;
             self.progress().record(peer_id, bytes);
-            patience.came(chunk.data.len(), asked.elapsed());
+            timeout.record(chunk.data.len(), wait_started.elapsed());
             self.shared.receiving.pass(chunk.data.len()).await;
-            if pieces.send(Piece::Data(chunk.data, taken)).await.is_err() {
+            if sender.send(WriterMessage::Data(chunk.data, reservation)).await.is_err() {
                 break None;
             }
         };
-        drop(pieces);
+        drop(sender);
         let written = writer.await.map_err(Status::internal)?;
-        match (broke, written) {
+        match (stream_error, written) {
             (Some(status), _) => Err(status),
             (None, Err(error)) => Err(Status::data_loss(error.to_string())),
             (None, Ok(snapshot)) => {
@@ -149,14 +152,14 @@ impl SnapshotTraffic {
     }
 }
 
-fn write(mut sink: SnapshotSink, mut pieces: Receiver<Piece>) -> raftstore::Result<ReceivedSnapshot> {
+fn write(mut sink: SnapshotSink, mut receiver: Receiver<WriterMessage>) -> raftstore::Result<ReceivedSnapshot> {
     loop {
-        match pieces.blocking_recv() {
-            Some(Piece::Data(data, _taken)) => {
+        match receiver.blocking_recv() {
+            Some(WriterMessage::Data(data, _reservation)) => {
                 sink.write(&data)?;
                 thread::yield_now();
             }
-            Some(Piece::End) => return sink.finish(),
+            Some(WriterMessage::End) => return sink.finish(),
             None => return Err(raftstore::Error::Snapshot("the stream was interrupted".to_owned())),
         }
     }
@@ -168,14 +171,14 @@ mod tests {
 
     #[test]
     fn a_stream_that_crawls_is_given_up_and_a_slow_one_is_not() {
-        let mut patience = Patience::default();
+        let mut timeout = StallTimeout::default();
         for _ in 0..100 {
-            patience.came(PIECE / 4, STALLED / 5);
+            timeout.record(PIECE / 4, STALLED / 5);
         }
-        assert!(patience.left > Duration::ZERO);
+        assert!(timeout.left > Duration::ZERO);
         for _ in 0..6 {
-            patience.came(1, STALLED / 6);
+            timeout.record(1, STALLED / 6);
         }
-        assert!(patience.left < STALLED / 5);
+        assert!(timeout.left < STALLED / 5);
     }
 }

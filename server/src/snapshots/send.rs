@@ -1,4 +1,4 @@
-//! From files to a stream.
+//! Sends a snapshot: a dedicated thread reads its files, and the chunks go out on a gRPC stream.
 
 use std::sync::{Arc, PoisonError};
 use std::thread;
@@ -18,16 +18,16 @@ use super::{PIECE, PIECES_AHEAD, REJECTION_BACKOFF, SEND_STALLED, SnapshotTraffi
 use crate::transport::{Dialer, connect};
 
 impl SnapshotTraffic {
-    /// Sends a snapshot from this store, `dialer`, to the one at `address`. Returns whether it has arrived there, whole.
+    /// Sends a snapshot from this store, `dialer`, to the store at `address`. Returns whether all of it arrived.
     pub async fn send(&self, dialer: impl Into<Dialer>, address: &str, message: RaftMessage) -> bool {
         let region = message.region_id;
-        let began = Instant::now();
+        let started = Instant::now();
         let sent = self.try_send(dialer.into(), address, message).await;
-        self.shared.sending.record(began, sent.is_ok());
+        self.shared.sending.record(started, sent.is_ok());
         match &sent {
             Ok(bytes) => {
                 info!(self.shared.log, "sent a snapshot"; "region" => region, "to" => address, "bytes" => bytes,
-                    "seconds" => format!("{:.2}", began.elapsed().as_secs_f64()));
+                    "seconds" => format!("{:.2}", started.elapsed().as_secs_f64()));
             }
             Err(reason) => {
                 warn!(self.shared.log, "failed to send a snapshot"; "region" => region, "to" => address,
@@ -43,7 +43,7 @@ impl SnapshotTraffic {
         let (_, meta) = decode_data(snapshot).map_err(|error| error.to_string())?;
         let size: u64 = meta.cf_files.iter().map(|file| file.size).sum();
         let id = SnapshotId::of(message.region_id, snapshot);
-        // From here on, the files stay until they are read.
+        // From here on, the files are kept until they have been read.
         let mut source = self.shared.store.source(id).map_err(|error| error.to_string())?;
         let share = self.share_of(address);
         let slot =
@@ -51,10 +51,10 @@ impl SnapshotTraffic {
         let slot = tokio::time::timeout(TURN, slot).await;
         let slot = slot.map_err(|_| "too many snapshots are being sent")?.map_err(|error| error.to_string())?;
         let client = connect(dialer, address).await?;
-        let (pieces, read) = mpsc::channel(PIECES_AHEAD);
+        let (chunk_sender, chunk_receiver) = mpsc::channel(PIECES_AHEAD);
         let reader = run_aside("snapshot-send", move || {
-            while let Some(piece) = source.next_chunk(PIECE)? {
-                if !push(&pieces, piece) {
+            while let Some(chunk) = source.next_chunk(PIECE)? {
+                if !push(&chunk_sender, chunk) {
                     break;
                 }
                 thread::yield_now();
@@ -64,21 +64,21 @@ impl SnapshotTraffic {
         let mut client = client.max_encoding_message_size(self.shared.max_message_size);
         let advanced = Arc::new(Notify::new());
         let notifier = advanced.clone();
-        let chunks = self.chunks(message, read).inspect(move |_| notifier.notify_one());
-        let answer = while_advancing(&advanced, client.snapshot(chunks)).await;
-        // If the files could not be read, that is the reason why the other side was not content.
+        let chunks = self.chunks(message, chunk_receiver).inspect(move |_| notifier.notify_one());
+        let response = while_advancing(&advanced, client.snapshot(chunks)).await;
+        // A failure to read the files is reported first, because it is the cause of the receiver's error.
         drop(client);
         let source = reader.await?.map_err(|error| error.to_string())?;
-        let turned_away = [Code::ResourceExhausted, Code::FailedPrecondition, Code::PermissionDenied];
-        if matches!(&answer, Ok(Err(status)) if turned_away.contains(&status.code())) {
+        let rejection_codes = [Code::ResourceExhausted, Code::FailedPrecondition, Code::PermissionDenied];
+        if matches!(&response, Ok(Err(status)) if rejection_codes.contains(&status.code())) {
             source.put_back();
             drop(slot);
             tokio::time::sleep(REJECTION_BACKOFF).await;
         } else {
-            // Its files go, and that may take a moment.
+            // Dropping the source deletes its files, which may block.
             let _ = tokio::task::spawn_blocking(move || drop(source)).await;
         }
-        answer?.map_err(|status| format!("{}: {}", status.code(), status.message()))?;
+        response?.map_err(|status| format!("{}: {}", status.code(), status.message()))?;
         Ok(size)
     }
 
@@ -89,18 +89,18 @@ impl SnapshotTraffic {
         shares.entry(address.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.shared.share))).clone()
     }
 
-    fn chunks(&self, message: RaftMessage, read: Receiver<Bytes>) -> impl Stream<Item = SnapshotChunk> + use<> {
+    fn chunks(&self, message: RaftMessage, receiver: Receiver<Bytes>) -> impl Stream<Item = SnapshotChunk> + use<> {
         let shared = self.shared.clone();
-        let data = stream::unfold((read, shared), |(mut read, shared)| async move {
-            let data = read.recv().await?;
+        let data = stream::unfold((receiver, shared), |(mut receiver, shared)| async move {
+            let data = receiver.recv().await?;
             shared.sending.pass(data.len()).await;
-            Some((SnapshotChunk { message: None, data }, (read, shared)))
+            Some((SnapshotChunk { message: None, data }, (receiver, shared)))
         });
         stream::iter([SnapshotChunk { message: Some(message), data: Bytes::new() }]).chain(data)
     }
 }
 
-/// Waits for a transfer, however long it takes, unless it stops advancing.
+/// Waits for a transfer, however long it takes, unless it stalls.
 async fn while_advancing<T>(advanced: &Notify, transfer: impl Future<Output = T>) -> Result<T, String> {
     let stall = async { while tokio::time::timeout(SEND_STALLED, advanced.notified()).await.is_ok() {} };
     tokio::select! {
@@ -109,9 +109,9 @@ async fn while_advancing<T>(advanced: &Notify, transfer: impl Future<Output = T>
     }
 }
 
-/// Hands a piece on. False if nobody wants it any more.
-fn push(pieces: &Sender<Bytes>, piece: Bytes) -> bool {
-    pieces.blocking_send(piece).is_ok()
+/// Queues a chunk for the stream. Returns false if the stream was dropped.
+fn push(sender: &Sender<Bytes>, chunk: Bytes) -> bool {
+    sender.blocking_send(chunk).is_ok()
 }
 
 #[cfg(test)]
