@@ -9,10 +9,11 @@
 //! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
 //! | `later.rs` | the Makefile's rules for the targets of later releases |
 //! | `workflow.rs` | the workflow for GitHub Actions |
+//! | `leaks.rs` | finds copies of the solutions |
 //! | `tools.rs` | shares the compiled tools with the handout |
 //! | `check.rs` | `make check-handouts` |
 //!
-//! Invariants: no three consecutive lines of a solution remain anywhere, and the same tree gives the same files.
+//! Invariants: no copy of a solution remains anywhere, and the same tree gives the same files.
 
 mod changes;
 pub mod check;
@@ -21,6 +22,7 @@ mod cuts;
 #[cfg(test)]
 pub mod inspect;
 pub mod later;
+mod leaks;
 pub mod manifests;
 mod modules;
 pub mod partial;
@@ -50,14 +52,10 @@ use crate::{
     subset, tree,
 };
 
-/// Lines with fewer characters tell nothing: many functions have them.
-const TELLING: usize = 24;
+pub use leaks::threes_of;
 
 /// The README that students get.
 const README: &str = "lab/handout.md";
-
-/// Three lines, one behind the other.
-type Three = [String; 3];
 
 /// How much help a handout gives.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -163,7 +161,7 @@ fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>, help:
         let tags: Vec<String> = projects.iter().map(tag_of).collect();
         files.filled(&markers, |_| "", |file, region| tags.contains(&region.tag).then(|| blank::todo(file, region)))
     };
-    let places = leaks(&blanked(&labs.projects), &Markers::load(labs)?);
+    let places = leaks::find(&blanked(&labs.projects), &Markers::load(labs)?);
     if places.is_empty() { Ok((blanked(blank), markers)) } else { Err(Error::Leaks { places }) }
 }
 
@@ -252,34 +250,4 @@ fn without_words(text: &str, words: &[String]) -> String {
         }
     }
     paragraphs.join("\n\n").trim_end().to_owned() + "\n"
-}
-
-/// Where three lines of a piece are left one behind the other.
-fn leaks(files: &Snapshot, solution: &Markers) -> Vec<String> {
-    let (threes, mut places) = (telling_threes(solution), Vec::new());
-    for (name, text) in &files.texts {
-        let found = threes_of(text).into_iter().filter_map(|(line, three)| Some((line, threes.get(&three)?)));
-        places.extend(found.map(|(line, region)| format!("{name}:{line}: {} {}", region.tag, region.name)));
-    }
-    places
-}
-
-/// All threes of the pieces, and where each comes from.
-fn telling_threes(markers: &Markers) -> BTreeMap<Three, &Region> {
-    let mut threes = BTreeMap::new();
-    for file in markers.files() {
-        for region in &file.regions {
-            threes.extend(threes_of(&file.piece(region)).into_iter().map(|(_, three)| (three, region)));
-        }
-    }
-    threes
-}
-
-/// Lines that tell something, three at a time, each with the number of its first line. Comments do not count.
-pub fn threes_of(text: &str) -> Vec<(usize, Three)> {
-    // A patch has a sign before each line.
-    let code = |line: &str| line.trim_start_matches(['+', '-', ' ']).trim_end().to_owned();
-    let lines: Vec<_> = (1..).zip(text.lines().map(code)).filter(|(_, line)| !line.starts_with("//")).collect();
-    let tell = lines.windows(3).filter(|lines| lines.iter().all(|(_, line)| line.chars().count() >= TELLING));
-    tell.map(|lines| (lines[0].0, [0, 1, 2].map(|at| lines[at].1.clone()))).collect()
 }
