@@ -320,7 +320,7 @@ test-faults: $(benchmarked) ## run the long fault tests: kills, full disks, 100 
 	TINYKV_CRASH_ROUNDS=$(call with_default,ROUNDS,50) TINYKV_BANK_KILLS=$(call with_default,ROUNDS,50) \
 	  TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 $(process_tests) $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace --test={stores,suite,grpc,processes} -- \
-	  --include-ignored decoders:: strangers::
+	  --include-ignored decoders:: untrusted_input::
 
 .PHONY: chaos
 chaos: setup-cluster+chaos ## run real processes under load and faults, check the histories, and write a page (MINUTES=5 SEED=7 ONLY=kill,hung-disk OUT=target/chaos TINYKV_PROGRAMS=dir)

@@ -20,7 +20,7 @@ use crate::discovery::{Endpoints, cluster_of, combine, connect, members_of, memb
 use crate::error::{Error, Result};
 use crate::link::Path;
 
-/// How long an endpoint that shows no sign of life is waited for after another has responded.
+/// How long an endpoint that sends nothing is waited for after another has responded.
 const GRACE: Duration = Duration::from_millis(250);
 /// The same in a search for other clusters.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);

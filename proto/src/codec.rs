@@ -1,7 +1,7 @@
 //! How messages come out of gRPC frames: prost's way, and no larger than whoever reads them allows.
 //!
 //! A message of many tiny parts takes far more memory than its bytes: two of them make an element of hundreds in a list. So who serves
-//! strangers says how many parts it can stand ([`bounded`]). A part is a number that was read: a field's tag, a length, a value.
+//! untrusted clients says how many parts it can stand ([`bounded`]). A part is a number that was read: a field's tag, a length, a value.
 //!
 //! A codec is made far from whoever knows the bound, and gets nothing but bytes. Therefore the bound belongs to the thread that decodes, for as long
 //! as one call lasts; without one there is no bound.

@@ -23,13 +23,13 @@ impl<S: Storage> RawNode<S> {
     #[rustfmt::skip]
     pub fn fingerprint(&self, state: &mut impl Hasher) {
         let RawNode {
-            raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots, pacer: _,
+            raft, prev_soft_state, prev_hard_state, number, durable_term_vote, pending_term_votes, pacer: _,
             /* a student's fields */
         } = self;
-        (prev_soft_state, prev_hard_state, durable_ballot).hash(state);
+        (prev_soft_state, prev_hard_state, durable_term_vote).hash(state);
         // Of the numbers of Readies only the distance from the newest matters.
-        for (at, ballot) in ballots {
-            (number - at, ballot).hash(state);
+        for (at, term_vote) in pending_term_votes {
+            (number - at, term_vote).hash(state);
         }
         raft.fingerprint(*number, state);
     }

@@ -181,15 +181,15 @@ impl Pacer {
     }
 
     fn step_vote_request<S: Storage>(&mut self, raft: &mut Raft<S>, request: Message) -> Result<()> {
-        let (ballot, elapsed) = ((request.term, request.from), raft.election_elapsed);
-        let is_repeated = ballot == (raft.term, raft.vote);
+        let (term_vote, elapsed) = ((request.term, request.from), raft.election_elapsed);
+        let is_repeated = term_vote == (raft.term, raft.vote);
         self.state.has_better_rival |= request.term == raft.term && is_outranked(raft, &request);
         raft.step(request)?;
         self.enter(raft.term);
         if is_repeated {
             // A candidate that receives nothing must not keep its voters from campaigning.
             raft.election_elapsed = elapsed;
-        } else if ballot == (raft.term, raft.vote) {
+        } else if term_vote == (raft.term, raft.vote) {
             self.state.yield_ticks = self.latency.extension(raft.config.election_tick);
         }
         Ok(())
@@ -249,6 +249,6 @@ impl<S: Storage> RawNode<S> {
 
     /// Whether the term or vote is being written. An owner that restores a snapshot reports later writes only after it.
     pub(crate) fn is_syncing_vote(&self) -> bool {
-        !self.ballots.is_empty() && self.raft.pending_snapshot().is_none()
+        !self.pending_term_votes.is_empty() && self.raft.pending_snapshot().is_none()
     }
 }

@@ -19,7 +19,7 @@ use crate::validate::{is_local, is_pre_vote_message, is_response, is_vote_messag
 use crate::{Config, Error, Ready, Result, Storage};
 
 /// A term and a vote. A node must not send messages in a term before both are durable.
-type Ballot = (u64, u64);
+type TermVote = (u64, u64);
 
 /// One node of a Raft group. Its owner passes in ticks and messages, and takes out [`Ready`] batches. As in [`Raft`],
 /// the fields that an idle tick reads come first in memory.
@@ -32,10 +32,10 @@ pub struct RawNode<S: Storage> {
     pub raft: Raft<S>,
     /// Number of the last Ready.
     pub(crate) number: u64,
-    /// The latest durable ballot.
-    pub(crate) durable_ballot: Ballot,
-    /// Ballots that are being written, each with the number of its Ready.
-    pub(crate) ballots: VecDeque<(u64, Ballot)>,
+    /// The latest durable term and vote.
+    pub(crate) durable_term_vote: TermVote,
+    /// Terms and votes that are being written, each with the number of its Ready.
+    pub(crate) pending_term_votes: VecDeque<(u64, TermVote)>,
     /// Present if the timeouts are adaptive.
     pub(crate) pacer: Option<Pacer>,
     // lab:begin FIELDS RawNode  hint="your own fields; their initial values go into the next FIELDS block"
@@ -51,8 +51,8 @@ impl<S: Storage> RawNode<S> {
             prev_soft_state: raft.soft_state(),
             prev_hard_state,
             number: 0,
-            durable_ballot: (prev_hard_state.term, prev_hard_state.vote),
-            ballots: VecDeque::new(),
+            durable_term_vote: (prev_hard_state.term, prev_hard_state.vote),
+            pending_term_votes: VecDeque::new(),
             pacer: None,
             raft,
             // lab:begin FIELDS RawNode::initial  hint="the initial values of your own fields"
@@ -229,7 +229,7 @@ impl<S: Storage> RawNode<S> {
         let old = self.prev_hard_state;
         let mut ready = self.collect(self.number);
         if let Some(new) = ready.hard_state.filter(|new| (new.term, new.vote) != (old.term, old.vote)) {
-            self.ballots.push_back((self.number, (new.term, new.vote)));
+            self.pending_term_votes.push_back((self.number, (new.term, new.vote)));
         }
         ready.dropped_reads = self.raft.reads.take_dropped();
         self.raft.uncommitted.release(&ready.committed_entries);
@@ -269,14 +269,14 @@ impl<S: Storage> RawNode<S> {
     /// elected again in the same term, and put different entries at the same indices.
     fn split_messages(&mut self, ready: &mut Ready) {
         let messages = std::mem::take(&mut self.raft.msgs);
-        let ballot_is_durable = self.durable_ballot == (self.raft.term, self.raft.vote);
+        let term_vote_is_durable = self.durable_term_vote == (self.raft.term, self.raft.vote);
         // A pre-vote needs no durable state. Candidates whose pre-votes wait for a slow disk would split the vote.
         let may_send_before_persist = |message: &Message| {
             may_send_before_persist(message) || (self.pacer.is_some() && is_pre_vote_message(message.msg_type()))
         };
-        if ballot_is_durable && messages.iter().all(may_send_before_persist) {
+        if term_vote_is_durable && messages.iter().all(may_send_before_persist) {
             ready.messages = messages;
-        } else if !ballot_is_durable || !messages.iter().any(may_send_before_persist) {
+        } else if !term_vote_is_durable || !messages.iter().any(may_send_before_persist) {
             ready.persisted_messages = messages;
         } else {
             (ready.messages, ready.persisted_messages) = messages.into_iter().partition(may_send_before_persist);
@@ -287,9 +287,9 @@ impl<S: Storage> RawNode<S> {
     /// storage. Their `persisted_messages` may be sent now.
     pub fn on_persisted(&mut self, number: u64) {
         let number = number.min(self.number);
-        while let Some((_, ballot)) = self.ballots.front().filter(|(at, _)| *at <= number) {
-            self.durable_ballot = *ballot;
-            self.ballots.pop_front();
+        while let Some((_, term_vote)) = self.pending_term_votes.front().filter(|(at, _)| *at <= number) {
+            self.durable_term_vote = *term_vote;
+            self.pending_term_votes.pop_front();
         }
         self.raft.on_persisted(number);
     }

@@ -2,7 +2,7 @@
 //!
 //! What comes over the network is not trusted: a message of an unknown type, from nobody, for somebody else, with a
 //! hole in its entries or with numbers that cannot be is turned away here, before any state is touched. Whether what
-//! remains *fits* is decided where it is used: a stranger's answer, or an index from the future, is ignored there.
+//! remains *fits* is decided where it is used: a non-member's response, or an index from the future, is ignored there.
 
 use eraftpb::{Message, MessageType};
 

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn region_id_survives_the_round_trip_and_strangers_are_refused() {
+    fn region_id_survives_the_round_trip_and_other_keys_are_rejected() {
         assert_eq!(region_id_of_state(&region_state(77)).unwrap(), 77);
         assert!(region_id_of_state(&apply_state(77)).is_err());
         assert!(region_id_of_state(&[STATE, 1]).is_err());

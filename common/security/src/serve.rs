@@ -2,7 +2,7 @@
 //!
 //! Handshakes run beside each other and beside the taking of new connections, so nobody waits for one that is slow. One that is not done in
 //! a few seconds is given up, and so is a caller that says nothing afterwards. Meanwhile each holds a place of the port like any connection.
-//! Strangers can begin more of them than there is memory for; so when there are too many, the oldest goes. Who is honest needs moments only.
+//! Untrusted clients can begin more of them than there is memory for; so when there are too many, the oldest goes. Who is honest needs moments only.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -38,12 +38,12 @@ fn vote_is_not_sent_before_it_is_on_disk() {
 #[test]
 fn vote_in_a_term_that_is_known_already_has_to_be_on_disk_too() {
     let mut node = Node::with_log(1, &[1, 2, 3], &[1], 1);
-    let ballot = |ready: &Ready| ready.hard_state.map(|state| (state.term, state.vote));
+    let term_vote = |ready: &Ready| ready.hard_state.map(|state| (state.term, state.vote));
     node.step(message(MessageType::MsgRequestVote, 2, 1, 2));
-    assert_eq!(ballot(&node.raw.ready()), Some((2, 0)), "its log is behind");
+    assert_eq!(term_vote(&node.raw.ready()), Some((2, 0)), "its log is behind");
     node.step(Message { index: 1, log_term: 1, ..message(MessageType::MsgRequestVote, 3, 1, 2) });
     let ready = node.raw.ready();
-    assert_eq!((ballot(&ready), ready.must_sync), (Some((2, 3)), true));
+    assert_eq!((term_vote(&ready), ready.must_sync), (Some((2, 3)), true));
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn indices_from_the_future_are_ignored() {
 }
 
 #[test]
-fn strangers_are_heard_only_where_that_is_safe() {
+fn non_members_are_heard_only_where_that_is_safe() {
     let mut leader = Node::new(1, &[1, 2, 3]);
     leader.force_leader_with_commit();
     let answer = message(MessageType::MsgAppendResponse, 9, 1, 1);

@@ -141,7 +141,7 @@ fn lost_request_is_repeated_when_the_leader_is_heard() {
 }
 
 #[test]
-fn request_is_a_sign_of_life() {
+fn request_shows_that_the_follower_is_alive() {
     let mut network = group();
     network.node(1).raw.raft.tracker.get_mut(3).expect("a member").recent_active = false;
     request(&mut network, 3);

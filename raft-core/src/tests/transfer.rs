@@ -69,10 +69,10 @@ fn only_voters_are_targets() {
     stored.set_conf_state(ConfState { voters: vec![1, 2], learners: vec![3], ..ConfState::default() });
     let mut network = Network::new([1, 2, 3].map(|id| Node::with_storage(&config(id), stored.clone())));
     network.campaign(1);
-    for stranger in [3, 4, 0] {
-        let refused = network.node(1).raw.transfer_leader(stranger);
-        assert!(matches!(refused, Err(Error::TransferRefused { .. })), "{stranger}: {refused:?}");
-        network.transfer(1, stranger);
+    for non_voter in [3, 4, 0] {
+        let refused = network.node(1).raw.transfer_leader(non_voter);
+        assert!(matches!(refused, Err(Error::TransferRefused { .. })), "{non_voter}: {refused:?}");
+        network.transfer(1, non_voter);
         assert_eq!(target(&network), None);
     }
     assert!(matches!(network.node(2).raw.transfer_leader(2), Err(Error::NotLeader { leader_id: 1 })));

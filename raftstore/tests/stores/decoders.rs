@@ -20,7 +20,7 @@ use storage::{Cf, Cursor, Durability, Engine, MemEngine, Reader, WriteBatch};
 
 use crate::{
     common::{delete, put},
-    strangers::at_work,
+    untrusted_input::at_work,
 };
 
 const ID: SnapshotId = SnapshotId { region_id: 7, term: 3, index: 42 };

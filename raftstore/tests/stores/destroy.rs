@@ -244,14 +244,14 @@ fn who_finds_no_member_asks_the_scheduler_3b() {
         peers,
         ..cluster.regions[0].clone()
     };
-    let strangers = vec![Peer { id: 900, store_id: 8, ..Default::default() }];
+    let non_members = vec![Peer { id: 900, store_id: 8, ..Default::default() }];
     let all = cluster.regions[0].peers.clone();
-    for answer in [known(1, strangers.clone(), &cluster), known(9, all, &cluster)] {
+    for answer in [known(1, non_members.clone(), &cluster), known(9, all, &cluster)] {
         cluster.reports.known.lock().unwrap().insert(answer.id, answer);
         cluster.tick(40);
         assert_there(&mut cluster, gone);
     }
-    let answer = known(9, strangers, &cluster);
+    let answer = known(9, non_members, &cluster);
     cluster.reports.known.lock().unwrap().insert(answer.id, answer);
     cluster.tick(40);
     assert_destroyed(&mut cluster, gone, peer);
@@ -324,7 +324,7 @@ fn a_message_for_a_younger_peer_ends_the_older_one_and_none_brings_it_back_3b() 
     }
 }
 
-/// Whoever ends a peer has to be a member as the peer knows it. A stranger may be a new member, or a mistake: the scheduler knows.
+/// Whoever ends a peer has to be a member as the peer knows it. An unknown sender may be a new member, or a mistake: the scheduler knows.
 #[test]
 fn a_stranger_ends_no_peer_but_makes_it_ask() {
     let (mut cluster, leader) = cluster();
@@ -334,8 +334,8 @@ fn a_stranger_ends_no_peer_but_makes_it_ask() {
         let peer = cluster.header(store).peer;
         let other = cluster.header(store % 3 + 1).peer;
         let elsewhere = Peer { store_id: store, ..other };
-        for stranger in [Peer { id: 900, ..other }, elsewhere] {
-            let from = |word: RaftMessage| RaftMessage { from_peer: Some(stranger), ..word };
+        for non_member in [Peer { id: 900, ..other }, elsewhere] {
+            let from = |word: RaftMessage| RaftMessage { from_peer: Some(non_member), ..word };
             let younger = from(message(&cluster, leader, Peer { id: 500, ..peer }, 9));
             let tombstone =
                 RaftMessage { is_tombstone: true, message: None, ..from(message(&cluster, leader, peer, 9)) };

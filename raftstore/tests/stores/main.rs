@@ -47,7 +47,7 @@ mod slow_disks;
 mod snapshots;
 mod split;
 mod split_by_size;
-mod strangers;
 mod threads;
 mod transfer;
+mod untrusted_input;
 mod watchdog;

@@ -162,11 +162,12 @@ fn only_a_leader_hands_over_and_only_to_a_member_3b() {
     let (mut cluster, leader) = cluster();
     let follower = leader % 3 + 1;
     let asked = cluster.admin(cluster.header(follower), transfer_to(cluster.header(follower).peer));
-    let stranger = cluster.admin(cluster.header(leader), transfer_to(Peer { id: 999, store_id: 9, ..Peer::default() }));
+    let non_member =
+        cluster.admin(cluster.header(leader), transfer_to(Peer { id: 999, store_id: 9, ..Peer::default() }));
     cluster.settle();
     let error = asked.error();
     assert!(matches!(error, Refusal::NotLeader { .. }), "got {error:?}");
-    let error = stranger.error();
+    let error = non_member.error();
     assert!(matches!(error, Refusal::AdminRefused { .. }), "got {error:?}");
     assert_eq!(cluster.leader(), Some(leader));
     cluster.must_put("a", "1");

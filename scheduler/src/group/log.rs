@@ -31,7 +31,7 @@ use crate::state::records::{CLUSTER_ID, MEMBERS, key_of, put_message};
 use crate::state::{self, Cluster, Options};
 
 const IDENTITY: &[u8] = b"identity";
-const BALLOT: &[u8] = b"ballot";
+const HARD_STATE: &[u8] = b"ballot";
 const TRUNCATED: &[u8] = b"truncated";
 pub(crate) const APPLIED: &[u8] = b"applied";
 const ENTRIES: &[u8] = b"entry/";
@@ -95,7 +95,7 @@ pub fn found<E: Engine>(engine: &E, options: Options, member: pdpb::Member) -> s
     let members = ConfState { voters: vec![identity.member_id], ..ConfState::default() };
     let mut batch = WriteBatch::new();
     put(&mut batch, IDENTITY, &identity);
-    put(&mut batch, BALLOT, &HardState { term: BEGINNING, vote: 0, commit: BEGINNING });
+    put(&mut batch, HARD_STATE, &HardState { term: BEGINNING, vote: 0, commit: BEGINNING });
     put(&mut batch, TRUNCATED, &Truncated { index: BEGINNING, term: BEGINNING });
     put(&mut batch, APPLIED, &Applied { index: BEGINNING, members: Some(members) });
     put_message(&mut batch, key_of(MEMBERS, identity.member_id), &member);
@@ -153,7 +153,7 @@ impl<E: Engine> Log<E> {
         newest.status()?;
         drop(newest);
         let now = Standing {
-            hard_state: load(&engine, BALLOT)?.unwrap_or_default(),
+            hard_state: load(&engine, HARD_STATE)?.unwrap_or_default(),
             truncated,
             last,
             terms,
@@ -272,7 +272,7 @@ impl Update {
     }
 
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
-        put(&mut self.batch, BALLOT, &hard_state);
+        put(&mut self.batch, HARD_STATE, &hard_state);
         self.next.hard_state = hard_state;
     }
 

@@ -77,7 +77,7 @@ pub(super) const MAX_STREAMS: u32 = 256;
 const HTTP2: Http2 = Http2 {
     stream_window: None,
     connection_window: None,
-    // What a stranger can open on one connection. Clients that want more wait until others end.
+    // What an untrusted client can open on one connection. Clients that want more wait until others end.
     concurrent_streams: Some(MAX_STREAMS),
     ping_interval: Duration::from_secs(10),
     ping_timeout: Duration::from_secs(20),

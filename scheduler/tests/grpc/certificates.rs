@@ -56,12 +56,12 @@ async fn certificates_decide_who_may_ask_for_what() {
         ..Default::default()
     };
 
-    for stranger in [&client, &operator] {
-        assert_forbidden(stranger.alloc_id().await, "tinykv-store");
-        assert_forbidden(stranger.put_store(store(1)).await, "tinykv-store");
-        assert_forbidden(stranger.bootstrap(store(1), first_regions()).await, "tinykv-store");
-        assert_forbidden(stranger.report_load(Default::default()).await, "tinykv-store");
-        assert_forbidden(stranger.store_heartbeat(Default::default()).await, "tinykv-store");
+    for unauthorized in [&client, &operator] {
+        assert_forbidden(unauthorized.alloc_id().await, "tinykv-store");
+        assert_forbidden(unauthorized.put_store(store(1)).await, "tinykv-store");
+        assert_forbidden(unauthorized.bootstrap(store(1), first_regions()).await, "tinykv-store");
+        assert_forbidden(unauthorized.report_load(Default::default()).await, "tinykv-store");
+        assert_forbidden(unauthorized.store_heartbeat(Default::default()).await, "tinykv-store");
     }
     assert!(!client.is_bootstrapped().await.unwrap(), "nothing of it was done");
     for id in 1..=3 {
@@ -69,8 +69,8 @@ async fn certificates_decide_who_may_ask_for_what() {
     }
     store_.bootstrap(store(1), first_regions()).await.unwrap();
 
-    for stranger in [&client, &store_] {
-        assert_forbidden(stranger.add_operator(order()).await, "tinykv-operator");
+    for unauthorized in [&client, &store_] {
+        assert_forbidden(unauthorized.add_operator(order()).await, "tinykv-operator");
     }
     operator.add_operator(order()).await.unwrap();
     for anybody in [&client, &store_, &operator] {

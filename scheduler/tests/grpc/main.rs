@@ -20,5 +20,5 @@ mod pd_routes;
 mod resource_groups;
 mod service;
 mod split_regions;
-mod strangers;
 mod streams;
+mod untrusted_input;

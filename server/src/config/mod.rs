@@ -41,7 +41,7 @@ pub use units::{ByteSize, Millis};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "settings::File")]
 pub struct Config {
-    /// Addresses, threads and limits of the gRPC edge.
+    /// Addresses, threads and limits of the gRPC server.
     pub server: ServerConfig,
     /// Where log lines go, and which.
     pub log: LogConfig,
@@ -57,7 +57,7 @@ pub struct Config {
     pub security: SecuritySettings,
 }
 
-/// Addresses, threads and limits of the gRPC edge.
+/// Addresses, threads and limits of the gRPC server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ServerConfig {

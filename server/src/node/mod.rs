@@ -5,7 +5,6 @@
 //! refuse new requests, let running ones finish for a bounded time, stop raft, write the engines' memory out.
 
 mod addresses;
-mod beacon;
 pub(crate) mod bootstrap;
 mod catch_up;
 #[cfg(feature = "rocksdb")]
@@ -14,7 +13,6 @@ mod cluster_time;
 mod consistency;
 mod deadlocks;
 mod dispatch;
-mod edge;
 mod features;
 mod forwarding;
 mod garbage;
@@ -42,16 +40,18 @@ mod request_threads;
 mod resolver;
 mod rivals;
 mod scheduler_link;
+mod scheduler_pings;
+mod servers;
 pub mod standalone;
 pub(crate) mod starts;
 mod storage;
 #[cfg(test)]
 mod tests;
 
-use edge::Edge;
-pub use edge::Ports;
 #[cfg(feature = "rocksdb")]
 pub use open::{start_replicated, start_standalone};
+pub use servers::Ports;
+use servers::Servers;
 
 use std::net::SocketAddr;
 

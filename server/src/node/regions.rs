@@ -13,12 +13,12 @@ use storage::Engine;
 use tokio::runtime::Handle;
 
 use super::addresses::StoreAddresses;
-use super::beacon::Beacon;
 use super::bootstrap::raftstore_error;
 use super::inbox::LostMessages;
 use super::load::Load;
 use super::registration::{Registration, random};
 use super::scheduler_link::{Link, LinkTask};
+use super::scheduler_pings::SchedulerPings;
 use super::starts::Starts;
 use crate::Result;
 use crate::clock::SystemClock;
@@ -62,7 +62,7 @@ impl<E: Engine> Regions<E> {
         let snapshots = SnapshotStore::new(snapshots, engines.kv.clone());
         let max_message_size = config.server.grpc_max_message_size.as_usize();
         let traffic = SnapshotTraffic::new(snapshots.clone(), raft, max_message_size, metrics, log.clone());
-        let beacon = Beacon::start(scheduler.clone(), dialer.clone());
+        let pings = SchedulerPings::start(scheduler.clone(), dialer.clone());
         let lost = LostMessages::<E>::default();
         let transport = RaftTransport::new(
             dialer,
@@ -94,7 +94,7 @@ impl<E: Engine> Regions<E> {
         router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);
         let load = Load::new(metrics.clone()).with_snapshots(traffic.clone());
-        let link_task = link.start(orders, router.clone(), &config.storage, registration.clone(), load, beacon);
+        let link_task = link.start(orders, router.clone(), &config.storage, registration.clone(), load, pings);
         lost.0.set(router.clone()).unwrap_or_else(|_| unreachable!("invariant: the router is set once"));
         let running = threads::start(parts, tick, log).map_err(raftstore_error)?;
         Ok(Self { running, router, transport, traffic, link_task })

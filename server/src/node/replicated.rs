@@ -18,7 +18,6 @@ pub(super) use super::bootstrap::{identity, wrong_cluster};
 use super::catch_up;
 use super::cluster_time::ClusterTime;
 use super::deadlocks::{self, DeadlockTask, Teller};
-use super::edge::MemberServices;
 use super::features::Reporter;
 use super::forwarding::Forwarder;
 use super::garbage::Collector;
@@ -29,8 +28,9 @@ use super::regions::Regions;
 use super::registration::Registration;
 use super::resolver;
 use super::scheduler_link::LinkTask;
+use super::servers::MemberServices;
 use super::storage::NodeStorage;
-use super::{Edge, Node, Ports};
+use super::{Node, Ports, Servers};
 use crate::change_feed;
 use crate::clock::FallbackClock;
 #[cfg(not(without_compat))]
@@ -142,7 +142,7 @@ pub async fn start<E: Engine>(
     router.compact_logs_early(config.raftstore.early_compaction_bytes());
 
     let limits = super::standalone::limits(config);
-    let (servers, servers_stop) = stop::pair();
+    let (servers_trigger, servers_stop) = stop::pair();
     let (data_dir, reserve) = (&config.storage.data_dir, config.storage.reserve_space.0);
     let space =
         DiskSpace::report_to(router.disk().clone(), data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
@@ -227,13 +227,13 @@ pub async fn start<E: Engine>(
     let guard = Arc::new(StoreGuard(KeyspaceNames::new(scheduler.clone())));
     let teller = Teller { waits, bell, scheduler, addresses: addresses.clone(), dialer, log: log.clone() };
     let forwarder = Forwarder::new(addresses.clone(), ports.security().clone(), servers_stop.clone());
-    let edge = Edge::start(
+    let servers = Servers::start(
         ports,
         (service, Some(MemberServices { deadlock, changes, checks, forwarder, guard })),
         Arc::new(source),
         metrics,
         config,
-        (servers, servers_stop),
+        (servers_trigger, servers_stop),
         log,
     )
     .await;
@@ -243,8 +243,19 @@ pub async fn start<E: Engine>(
     let (trigger, signal) = stop::pair();
     let (upkeep, teller) = (addresses.keep(), teller.start());
     let log = log.clone();
-    let member =
-        Member { edge, running, collector, resolver, feeds, transport, link_task, upkeep, teller, registration, log };
+    let member = Member {
+        servers,
+        running,
+        collector,
+        resolver,
+        feeds,
+        transport,
+        link_task,
+        upkeep,
+        teller,
+        registration,
+        log,
+    };
     let task = tokio::spawn(async move {
         let result = member.run(signal, readiness).await;
         result.and(at_end())
@@ -323,7 +334,7 @@ pub(crate) async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> cl
 
 /// Everything of a running member that has to be stopped.
 struct Member<E: Engine> {
-    edge: Edge,
+    servers: Servers,
     running: RunningStore<E>,
     collector: JoinHandle<()>,
     resolver: JoinHandle<()>,
@@ -347,8 +358,8 @@ impl<E: Engine> Member<E> {
             }
         });
         waiter.map_err(no_thread)?;
-        let (servers, servers_stop) = stop::pair();
-        let serving = self.edge.run(servers_stop);
+        let (servers_trigger, servers_stop) = stop::pair();
+        let serving = self.servers.run(servers_stop);
         tokio::pin!(serving);
         let result = tokio::select! {
             served = &mut serving => served,
@@ -356,7 +367,7 @@ impl<E: Engine> Member<E> {
                 readiness.set_stopping();
                 // While this store leads, it needs the streams of the others.
                 hand_over(self.running.router(), &self.log).await;
-                servers.stop();
+                servers_trigger.stop();
                 serving.await
             }
             Ok(error) = failure => {
@@ -364,11 +375,11 @@ impl<E: Engine> Member<E> {
                 if matches!(error, raftstore::Error::Engine(_)) {
                     hand_over(self.running.router(), &self.log).await;
                 }
-                servers.stop();
+                servers_trigger.stop();
                 serving.await.and(Err(raftstore_error(error)))
             }
             refusal = self.link_task.refused() => {
-                servers.stop();
+                servers_trigger.stop();
                 serving.await.and(Err(scheduler_error(refusal)))
             }
         };

@@ -19,9 +19,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 
-use super::beacon::Beacon;
 use super::load::Load;
 use super::registration::Registration;
+use super::scheduler_pings::SchedulerPings;
 use crate::clock::SystemClock;
 use crate::command_name;
 use crate::config::StorageConfig;
@@ -44,7 +44,7 @@ pub(super) struct Link {
 pub(super) struct LinkTask {
     reporter: JoinHandle<SchedulerError>,
     orders: JoinHandle<()>,
-    _beacon: Beacon,
+    _pings: SchedulerPings,
 }
 
 impl LinkTask {
@@ -156,7 +156,7 @@ impl Link {
         storage: &StorageConfig,
         registration: Registration,
         load: Load,
-        beacon: Beacon,
+        pings: SchedulerPings,
     ) -> LinkTask {
         let (reports, streams, log) = (self.store.subscribe(), self.regions.connections(), self.log.clone());
         let (storage, log) = (storage.clone(), log.clone());
@@ -164,7 +164,7 @@ impl Link {
         LinkTask {
             reporter: tokio::spawn(reporter.run(reports, streams)),
             orders: tokio::spawn(follow(orders, self.scheduler.clone(), router, log)),
-            _beacon: beacon,
+            _pings: pings,
         }
     }
 }

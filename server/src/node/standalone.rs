@@ -7,7 +7,7 @@ use storage::Engine;
 use storage::raw::{Limits, WallClock};
 
 use super::storage::NodeStorage;
-use super::{Edge, Node, Ports};
+use super::{Node, Ports, Servers};
 use crate::clock::SystemClock;
 #[cfg(not(without_compat))]
 #[allow(deprecated)]
@@ -46,7 +46,7 @@ pub async fn start<E: Engine>(
     let (addr, status_addr) = (ports.addr(), ports.status_addr());
     let metrics = Arc::new(Metrics::new().with_slow_log(slow_log, log));
     let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
-    let (servers, servers_stop) = stop::pair();
+    let (servers_trigger, servers_stop) = stop::pair();
     let (reserve, data_dir) = (config.storage.reserve_space.0, &config.storage.data_dir);
     let space = DiskSpace::watch(data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
     let storage = NodeStorage::standalone(engine, space.disk);
@@ -57,13 +57,14 @@ pub async fn start<E: Engine>(
     let service = TikvService::new(raw, answers, NoRaft, concurrency, metrics.clone(), servers_stop.clone());
     let source = Arc::new(StandaloneStatus { addr: addr.to_string() });
     let readiness = ports.readiness();
-    let edge = Edge::start(ports, (service, None), source, metrics, config, (servers, servers_stop), log).await;
+    let servers =
+        Servers::start(ports, (service, None), source, metrics, config, (servers_trigger, servers_stop), log).await;
     readiness.set_ready();
     info!(log, "serving"; "mode" => "standalone", "addr" => %addr,
         "status_addr" => status_addr.map_or_else(|| "none".to_owned(), |addr| addr.to_string()));
     let (trigger, signal) = stop::pair();
     let task = tokio::spawn(async move {
-        let result = edge.run(signal).await;
+        let result = servers.run(signal).await;
         result.and(at_end())
     });
     Ok(Node { addr, status_addr, trigger, task })

@@ -87,8 +87,8 @@ impl Source {
         if kind != DeadlockRequestType::Detect {
             return waits.graph.remove(self.id, &entry);
         }
-        for Victim { source, circle } in waits.graph.add_within(MOST_WAITS, self.id, entry) {
-            let answer = DeadlockResponse { entry: circle.last().cloned(), wait_chain: circle, ..Default::default() };
+        for Victim { source, circle: cycle } in waits.graph.add_within(MOST_WAITS, self.id, entry) {
+            let answer = DeadlockResponse { entry: cycle.last().cloned(), wait_chain: cycle, ..Default::default() };
             if let Some(answers) = waits.answers.get(&source) {
                 // If the store does not read its answers, the request waits until its time is over.
                 let _unread = answers.try_send(answer);

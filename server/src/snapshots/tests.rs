@@ -294,8 +294,8 @@ async fn streams_that_make_no_sense_are_refused() {
     let config = RaftstoreConfig::default();
     let (from, to) = (end(&config), end(&config));
     let (addr, _inbox, _trigger) = serve(&to).await;
-    let stranger = begin(addr, make(&from, 9)).await.await.unwrap().unwrap_err();
-    assert_eq!(stranger.code(), Code::FailedPrecondition, "{stranger}");
+    let rejected = begin(addr, make(&from, 9)).await.await.unwrap().unwrap_err();
+    assert_eq!(rejected.code(), Code::FailedPrecondition, "{rejected}");
     let empty = RaftMessage { message: Some(Message::default()), ..make(&from, 2) };
     let empty = begin(addr, empty).await.await.unwrap().unwrap_err();
     assert_eq!(empty.code(), Code::InvalidArgument, "{empty}");

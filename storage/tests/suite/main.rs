@@ -35,5 +35,5 @@ mod txn_interleavings;
 #[cfg(test)] // Handouts omit the model, and can drop only a conditional module.
 mod txn_model;
 mod txn_status;
-mod txn_strangers;
+mod txn_untrusted_input;
 mod write_batch;

@@ -130,7 +130,7 @@ impl Simulation {
         let is_at_rest =
             peer.is_some_and(|peer| peer.log.changes(peer.applied + 1, peer.last.min(commit)).next().is_none());
         // Flashbacks and merges that were rolled back change the version, but not the range.
-        let has_same_keys = |own: &Region| match self.ext.transactions.desk.is_combined {
+        let has_same_keys = |own: &Region| match self.ext.transactions.env.is_combined {
             true => {
                 (&own.start_key, &own.end_key, of_region(own))
                     == (&region.start_key, &region.end_key, of_region(region))

@@ -87,7 +87,7 @@ func (c *client) transfer(ctx context.Context, pessimistic bool, from, to string
 		values := map[string]string{}
 		var err error
 		if pessimistic {
-			// In the same order everywhere, so that nobody waits in a circle.
+			// In the same order everywhere, so that nobody waits in a cycle.
 			for _, key := range []string{min(from, to), max(from, to)} {
 				locked, err := c.lock(ctx, txn, 5_000, key)
 				if err != nil {

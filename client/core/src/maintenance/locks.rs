@@ -15,7 +15,7 @@ use super::walk::Walk;
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::scan::{Range, after};
-use crate::txn::locks::{Fate, is_pessimistic};
+use crate::txn::locks::{TxnStatus, is_pessimistic};
 
 /// Locks in one response.
 const PAGE: u32 = 1024;
@@ -65,16 +65,16 @@ impl<C: Cluster> Maintenance<C> {
     }
 
     /// Resolves locks of one transaction and one kind. `outcomes` caches the transactions that have ended.
-    async fn resolve(&self, locks: &[LockInfo], outcomes: &mut BTreeMap<u64, Fate>) -> Result<()> {
+    async fn resolve(&self, locks: &[LockInfo], outcomes: &mut BTreeMap<u64, TxnStatus>) -> Result<()> {
         let (lock, budget) = (&locks[0], &mut self.sender.budget());
-        let fate = match outcomes.get(&lock.lock_version) {
-            Some(fate) => *fate,
-            None => self.sender.force_fate(lock, budget).await?,
+        let txn_status = match outcomes.get(&lock.lock_version) {
+            Some(txn_status) => *txn_status,
+            None => self.sender.force_status(lock, budget).await?,
         };
         if !is_pessimistic(lock) {
-            outcomes.insert(lock.lock_version, fate);
+            outcomes.insert(lock.lock_version, txn_status);
         }
-        self.sender.finish(locks, fate, budget).await
+        self.sender.finish(locks, txn_status, budget).await
     }
 
     /// The next page of locks, all from one region; `None` at the end of the range.

@@ -30,8 +30,8 @@ impl<C: Cluster> Sender<C> {
         let request = GetRequest { key: key.clone(), version: now, ..Default::default() };
         let lock = self.ask_key(key, &request, budget).await?.error.and_then(|error| error.locked);
         let Some(lock) = lock.filter(|lock| lock.lock_version == start_ts) else { return Ok(()) };
-        let fate = self.fate_of(&lock, now, budget).await?;
+        let txn_status = self.status_of(&lock, now, budget).await?;
         let locks = keys.into_iter().map(|key| LockInfo { key, lock_version: start_ts, ..Default::default() });
-        self.finish(&Vec::from_iter(locks), fate, budget).await
+        self.finish(&Vec::from_iter(locks), txn_status, budget).await
     }
 }

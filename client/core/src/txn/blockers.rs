@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use proto::kvrpcpb::LockInfo;
 
-use super::locks::{Fate, in_the_way, is_pessimistic};
+use super::locks::{TxnStatus, in_the_way, is_pessimistic};
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::Result;
@@ -26,12 +26,12 @@ pub(super) const MANY_TRANSACTIONS: usize = 16;
 /// The locks of one transaction that share a status check. The first lives longest.
 pub(super) struct Blocker {
     pub(super) locks: Vec<LockInfo>,
-    pub(super) fate: Fate,
+    pub(super) txn_status: TxnStatus,
 }
 
 impl Blocker {
     pub(super) fn is_decided(&self) -> bool {
-        matches!(self.fate, Fate::Committed(_) | Fate::RolledBack)
+        matches!(self.txn_status, TxnStatus::Committed(_) | TxnStatus::RolledBack)
     }
 }
 
@@ -91,20 +91,21 @@ impl<C: Cluster> Sender<C> {
         reader_ts: Option<u64>,
         budget: &mut Budget,
     ) -> Result<Blocker> {
-        let blocker = Blocker { fate: self.fate_of(&locks[0], reader_ts.unwrap_or(0), budget).await?, locks };
+        let blocker = Blocker { txn_status: self.status_of(&locks[0], reader_ts.unwrap_or(0), budget).await?, locks };
         if !blocker.is_decided() || reader_ts.is_some() {
             return Ok(blocker);
         }
         if blocker.locks.len() >= MANY_LOCKS {
             budget.begin_step(self.cluster().now());
         }
-        self.finish(&blocker.locks, blocker.fate, budget).await.map(|()| blocker)
+        self.finish(&blocker.locks, blocker.txn_status, budget).await.map(|()| blocker)
     }
 
     /// Backs off if a transaction is still open, but no longer than until the last one expires.
     pub(super) async fn wait_for(&self, blockers: &[Blocker], budget: &mut Budget) -> Result<()> {
-        let open =
-            blockers.iter().filter_map(|it| if let Fate::Open(left) = it.fate { Some((left, it)) } else { None });
+        let open = blockers
+            .iter()
+            .filter_map(|it| if let TxnStatus::Open(left) = it.txn_status { Some((left, it)) } else { None });
         let Some((left, last)) = open.max_by_key(|(left, _)| *left) else { return Ok(()) };
         // A lock that should have expired by now gets the whole backoff.
         let limit = if left.is_zero() { Duration::MAX } else { left + Duration::from_millis(1) };

@@ -22,7 +22,7 @@ use proto::kvrpcpb::{
     LockInfo, PrewriteRequest,
 };
 
-use super::locks::{Fate, is_pessimistic};
+use super::locks::{TxnStatus, is_pessimistic};
 use super::{HEARTBEAT_INTERVAL, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::{Budget, before};
@@ -82,7 +82,7 @@ impl<C: Cluster> Transaction<C> {
             Ok(largest) => largest,
             // Nothing is prewritten, so no key needs a rollback record.
             Err(error) => {
-                self.sign_of_life = None;
+                self.heartbeat_guard = None;
                 let release = self.release(Vec::from_iter(self.buffer.keys().cloned()));
                 budget.clean_up(&**self.sender().cluster(), Box::pin(release)).await;
                 return Err(error);
@@ -270,8 +270,8 @@ impl<C: Cluster> Transaction<C> {
     async fn settle_interrupted(&self, error: Error, call: &Budget) -> Result<Prewritten> {
         let mut budget = call.rest(&**self.sender().cluster());
         let all = self.buffer.keys().cloned().collect();
-        match self.sender().fate_by_keys(self.start_ts(), all, 0, &mut budget).await {
-            Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::AsyncCommitted(commit_ts)),
+        match self.sender().status_by_keys(self.start_ts(), all, 0, &mut budget).await {
+            Ok(Some(TxnStatus::Committed(commit_ts))) => Ok(Prewritten::AsyncCommitted(commit_ts)),
             Ok(_) => Ok(Prewritten::Rejected(self.unless_collected(error, call).await)),
             Err(_) => Err(error.into_undetermined()),
         }
@@ -324,7 +324,7 @@ impl<C: Cluster> Transaction<C> {
     fn commit_rest(&mut self, commit_version: u64, committed: Option<&Bytes>) {
         let (sender, start_version) = (self.sender().clone(), self.start_ts());
         let rest: Vec<Bytes> = self.buffer.keys().filter(|key| Some(*key) != committed).cloned().collect();
-        let sign_of_life = self.sign_of_life.take();
+        let heartbeat_guard = self.heartbeat_guard.take();
         self.sender().cluster().spawn_commit(Box::pin(async move {
             let request = |part: &[Bytes]| CommitRequest {
                 start_version,
@@ -333,13 +333,13 @@ impl<C: Cluster> Transaction<C> {
                 ..Default::default()
             };
             let _left = sender.ask_all(rest, request, &mut sender.budget()).await;
-            drop(sign_of_life);
+            drop(heartbeat_guard);
         }));
     }
 
     /// Removes the transaction's locks. A lock that cannot be reached expires.
     async fn undo(&mut self, call: &Budget) {
-        self.sign_of_life = None;
+        self.heartbeat_guard = None;
         let (sender, start_version) = (self.sender().clone(), self.start_ts());
         let written: Vec<Bytes> = self.buffer.keys().cloned().collect();
         let rollback = async move {

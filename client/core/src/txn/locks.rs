@@ -17,7 +17,7 @@ use crate::sender::Sender;
 
 /// What has become of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum TxnStatus {
     /// It is in progress, and expires after this time unless it sends a heartbeat.
     Open(Duration),
     /// It is under way, and will be committed behind the asker's timestamp, if at all.
@@ -40,38 +40,44 @@ pub(super) fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
     current_ts == END_OF_TIME || physical(current_ts).saturating_sub(physical(lock.lock_version)) >= lock.lock_ttl
 }
 
-fn open(lock: &LockInfo, ttl: u64, current_ts: u64) -> Fate {
+fn open(lock: &LockInfo, ttl: u64, current_ts: u64) -> TxnStatus {
     let age = physical(current_ts).saturating_sub(physical(lock.lock_version));
-    Fate::Open(Duration::from_millis(ttl.saturating_sub(age)))
+    TxnStatus::Open(Duration::from_millis(ttl.saturating_sub(age)))
 }
 
-fn fate(lock: &LockInfo, status: &CheckTxnStatusResponse, current_ts: u64) -> Fate {
+fn parse_status(lock: &LockInfo, status: &CheckTxnStatusResponse, current_ts: u64) -> TxnStatus {
     match (status.lock_ttl, status.action()) {
-        (1.., Action::MinCommitTsPushed) => Fate::Later,
+        (1.., Action::MinCommitTsPushed) => TxnStatus::Later,
         (ttl @ 1.., _) => open(lock, ttl, current_ts),
-        _ if status.commit_version > 0 => Fate::Committed(status.commit_version),
-        _ => Fate::RolledBack,
+        _ if status.commit_version > 0 => TxnStatus::Committed(status.commit_version),
+        _ => TxnStatus::RolledBack,
     }
 }
 
 impl<C: Cluster> Sender<C> {
     /// Asks what has become of a lock's transaction. Readers say as of when they read, others 0.
-    pub(super) async fn fate_of(&self, lock: &LockInfo, reader_ts: u64, budget: &mut Budget) -> Result<Fate> {
+    pub(super) async fn status_of(&self, lock: &LockInfo, reader_ts: u64, budget: &mut Budget) -> Result<TxnStatus> {
         let current_ts = self.timestamp(budget).await?;
-        self.fate_at(lock, reader_ts, current_ts, budget).await
+        self.status_at(lock, reader_ts, current_ts, budget).await
     }
 
     /// Decides a lock's transaction now: it is rolled back unless it is committed.
-    pub(crate) async fn force_fate(&self, lock: &LockInfo, budget: &mut Budget) -> Result<Fate> {
-        match self.fate_at(lock, 0, END_OF_TIME, budget).await? {
-            Fate::Open(_) | Fate::Later => {
+    pub(crate) async fn force_status(&self, lock: &LockInfo, budget: &mut Budget) -> Result<TxnStatus> {
+        match self.status_at(lock, 0, END_OF_TIME, budget).await? {
+            TxnStatus::Open(_) | TxnStatus::Later => {
                 Err(Error::Refused(format!("{}, and the store did not roll that transaction back", in_the_way(lock))))
             }
             decided => Ok(decided),
         }
     }
 
-    async fn fate_at(&self, lock: &LockInfo, reader_ts: u64, current_ts: u64, budget: &mut Budget) -> Result<Fate> {
+    async fn status_at(
+        &self,
+        lock: &LockInfo,
+        reader_ts: u64,
+        current_ts: u64,
+        budget: &mut Budget,
+    ) -> Result<TxnStatus> {
         let mut request = CheckTxnStatusRequest {
             primary_key: lock.primary_lock.clone(),
             lock_ts: lock.lock_version,
@@ -90,7 +96,7 @@ impl<C: Cluster> Sender<C> {
                 // The transaction has chosen another primary key since, and nobody will ever come for this lock.
                 let is_left_over = request.resolving_pessimistic_lock && error.primary_mismatch.is_some();
                 if is_left_over && is_expired(lock, current_ts) {
-                    return Ok(Fate::RolledBack);
+                    return Ok(TxnStatus::RolledBack);
                 }
                 // A faulty client has named a secondary key as the primary, so that key's own primary decides. In a
                 // cycle none does, and the transaction is rolled back at the key that closes it.
@@ -109,10 +115,12 @@ impl<C: Cluster> Sender<C> {
             }
             let promised = status.lock_info.as_ref().filter(|lock| lock.use_async_commit && !request.force_sync_commit);
             match promised {
-                None => return Ok(fate(lock, &status, current_ts)),
-                Some(primary) if !is_expired(primary, current_ts) => return Ok(fate(lock, &status, current_ts)),
-                Some(primary) => match self.fate_by_secondaries(primary, budget).await? {
-                    Some(fate) => return Ok(fate),
+                None => return Ok(parse_status(lock, &status, current_ts)),
+                Some(primary) if !is_expired(primary, current_ts) => {
+                    return Ok(parse_status(lock, &status, current_ts));
+                }
+                Some(primary) => match self.status_by_secondaries(primary, budget).await? {
+                    Some(txn_status) => return Ok(txn_status),
                     None => request.force_sync_commit = true,
                 },
             }
@@ -120,18 +128,18 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// With async commit a transaction is committed as soon as all its keys are locked, and nobody has to say so. `None` if it went back to two phases.
-    async fn fate_by_secondaries(&self, primary: &LockInfo, budget: &mut Budget) -> Result<Option<Fate>> {
-        self.fate_by_keys(primary.lock_version, primary.secondaries.clone(), primary.min_commit_ts, budget).await
+    async fn status_by_secondaries(&self, primary: &LockInfo, budget: &mut Budget) -> Result<Option<TxnStatus>> {
+        self.status_by_keys(primary.lock_version, primary.secondaries.clone(), primary.min_commit_ts, budget).await
     }
 
     /// The same for any keys of a transaction. `commit_ts` is the minimum commit timestamp of its other keys.
-    pub(super) async fn fate_by_keys(
+    pub(super) async fn status_by_keys(
         &self,
         start_version: u64,
         checked: Vec<Bytes>,
         mut commit_ts: u64,
         budget: &mut Budget,
-    ) -> Result<Option<Fate>> {
+    ) -> Result<Option<TxnStatus>> {
         let request =
             |part: &[Bytes]| CheckSecondaryLocksRequest { keys: part.to_vec(), start_version, ..Default::default() };
         for (part, answer) in self.ask_all(checked, request, budget).await? {
@@ -140,22 +148,26 @@ impl<C: Cluster> Sender<C> {
             }
             if answer.locks.len() < part.len() {
                 let is_committed = answer.commit_ts > 0;
-                return Ok(Some(if is_committed { Fate::Committed(answer.commit_ts) } else { Fate::RolledBack }));
+                return Ok(Some(if is_committed {
+                    TxnStatus::Committed(answer.commit_ts)
+                } else {
+                    TxnStatus::RolledBack
+                }));
             }
             if answer.locks.iter().any(|lock| !lock.use_async_commit) {
                 return Ok(None);
             }
             commit_ts = answer.locks.iter().map(|lock| lock.min_commit_ts).fold(commit_ts, u64::max);
         }
-        Ok(Some(Fate::Committed(commit_ts)))
+        Ok(Some(TxnStatus::Committed(commit_ts)))
     }
 
     /// Removes locks of a decided transaction. They are all pessimistic, or none is.
-    pub(crate) async fn finish(&self, locks: &[LockInfo], fate: Fate, budget: &mut Budget) -> Result<()> {
-        let commit_version = match fate {
-            Fate::Open(_) | Fate::Later => return Ok(()),
-            Fate::Committed(commit_ts) => commit_ts,
-            Fate::RolledBack => 0,
+    pub(crate) async fn finish(&self, locks: &[LockInfo], txn_status: TxnStatus, budget: &mut Budget) -> Result<()> {
+        let commit_version = match txn_status {
+            TxnStatus::Open(_) | TxnStatus::Later => return Ok(()),
+            TxnStatus::Committed(commit_ts) => commit_ts,
+            TxnStatus::RolledBack => 0,
         };
         let Some(first) = locks.first() else { return Ok(()) };
         let (start_version, locked) = (first.lock_version, Vec::from_iter(locks.iter().map(|lock| lock.key.clone())));

@@ -171,7 +171,7 @@ impl Item for WithPrimary {
     }
 }
 
-/// How long the lock of a transaction counts without a sign of life.
+/// How long the lock of a transaction counts without a heartbeat.
 const LOCK_LIFE: Duration = Duration::from_secs(3);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 

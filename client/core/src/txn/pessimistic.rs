@@ -185,14 +185,14 @@ impl<C: Cluster> Transaction<C> {
 
     /// Sends heartbeats for the primary lock until the transaction is dropped.
     pub(super) fn stay_alive(&mut self) {
-        self.sign_of_life = self.heartbeats();
+        self.heartbeat_guard = self.heartbeats();
     }
 
     /// Sends heartbeats while the result exists.
     pub(super) fn heartbeats(&self) -> Option<Arc<()>> {
-        let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return self.sign_of_life.clone() };
-        let sign = Arc::new(());
-        let (is_alive, sender, began) = (Arc::downgrade(&sign), self.sender().clone(), self.began);
+        let (Some(primary), None) = (&self.primary, &self.heartbeat_guard) else { return self.heartbeat_guard.clone() };
+        let guard = Arc::new(());
+        let (is_alive, sender, began) = (Arc::downgrade(&guard), self.sender().clone(), self.began);
         let (primary, start_version) = (primary.clone(), self.start_ts());
         let cluster = self.sender().cluster().clone();
         cluster.clone().spawn(Box::pin(async move {
@@ -211,7 +211,7 @@ impl<C: Cluster> Transaction<C> {
                 let _late = sender.ask_key(&primary, &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
             }
         }));
-        Some(sign)
+        Some(guard)
     }
 }
 

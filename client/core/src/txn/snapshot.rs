@@ -13,7 +13,7 @@ use futures_util::{Stream, TryStreamExt};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
 
 use super::blockers::{Blocker, MANY_TRANSACTIONS};
-use super::locks::Fate;
+use super::locks::TxnStatus;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::layout::Layout;
@@ -171,12 +171,12 @@ impl<C: Cluster> Snapshot<C> {
         let lock_of = |mut error: KeyError| error.locked.take().ok_or_else(|| Error::of_key(self.ts, error));
         let locks = errors.into_iter().map(lock_of).collect::<Result<_>>()?;
         let blockers = self.sender.check_blockers(locks, Some(self.ts), budget).await?;
-        for Blocker { locks, fate } in &blockers {
+        for Blocker { locks, txn_status } in &blockers {
             let start_ts = locks[0].lock_version;
-            match *fate {
-                Fate::Open(_) => {}
-                Fate::Committed(commit_ts) if commit_ts <= self.ts => self.passed().through.push(start_ts),
-                Fate::Later | Fate::Committed(_) | Fate::RolledBack => self.passed().past.push(start_ts),
+            match *txn_status {
+                TxnStatus::Open(_) => {}
+                TxnStatus::Committed(commit_ts) if commit_ts <= self.ts => self.passed().through.push(start_ts),
+                TxnStatus::Later | TxnStatus::Committed(_) | TxnStatus::RolledBack => self.passed().past.push(start_ts),
             }
         }
         let (decided, open): (Vec<_>, _) = blockers.into_iter().partition(Blocker::is_decided);
@@ -184,10 +184,12 @@ impl<C: Cluster> Snapshot<C> {
         if decided.len() >= MANY_TRANSACTIONS {
             budget.begin_step(self.sender.cluster().now());
         }
-        for Blocker { locks, fate } in decided {
+        for Blocker { locks, txn_status } in decided {
             // For the next readers, who repeat this if it fails.
             let (sender, mut budget) = (self.sender.clone(), self.sender.budget());
-            self.sender.cluster().spawn(Box::pin(async move { _ = sender.finish(&locks, fate, &mut budget).await }));
+            self.sender
+                .cluster()
+                .spawn(Box::pin(async move { _ = sender.finish(&locks, txn_status, &mut budget).await }));
         }
         self.sender.wait_for(&open, budget).await
     }

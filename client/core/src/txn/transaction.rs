@@ -50,7 +50,7 @@ pub struct Transaction<C> {
     /// Keys that a failed or cancelled call may have locked.
     pub(super) unconfirmed: BTreeSet<Bytes>,
     /// Heartbeats are sent while this exists.
-    pub(super) sign_of_life: Option<Arc<()>>,
+    pub(super) heartbeat_guard: Option<Arc<()>>,
     /// In `transact`, the start timestamp of the first attempt, by which stores order contending transactions; else 0.
     pub(super) task_id: u64,
     /// A store has rejected its only prewrite, a one-phase commit, with a write conflict. It has then left no lock.
@@ -62,7 +62,7 @@ pub struct Transaction<C> {
 impl<C: Cluster> Transaction<C> {
     pub(super) fn new(snapshot: Snapshot<C>, mode: Mode) -> Self {
         let began = snapshot.sender().cluster().now();
-        let (buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life) = Default::default();
+        let (buffer, primary, for_update_ts, requested_ts, unconfirmed, heartbeat_guard) = Default::default();
         Self {
             start_ts: snapshot.ts(),
             snapshot,
@@ -76,7 +76,7 @@ impl<C: Cluster> Transaction<C> {
             for_update_ts,
             requested_ts,
             unconfirmed,
-            sign_of_life,
+            heartbeat_guard,
             task_id: 0,
             has_lost_in_one_phase: false,
             has_met_dead_client: false,
@@ -253,7 +253,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// Abandons the transaction and releases its locks. A lock that cannot be reached expires.
     pub async fn rollback(mut self) {
-        self.sign_of_life = None;
+        self.heartbeat_guard = None;
         let locked: Vec<Bytes> = self.buffer.keys().chain(&self.unconfirmed).cloned().collect();
         self.release(locked).await;
     }

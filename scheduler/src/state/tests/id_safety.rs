@@ -137,7 +137,7 @@ fn two_regions_under_one_id_are_noticed() {
 }
 
 #[test]
-fn bounds_and_peers_have_limits_and_strangers_are_not_listed() {
+fn bounds_and_peers_have_limits_and_non_members_are_not_listed() {
     let mut cluster = bootstrapped(&MemEngine::new());
     let long = "a".repeat(100_000);
     let long = led(region(1, (&long, "m"), (1, 2), &[1, 2, 3]));

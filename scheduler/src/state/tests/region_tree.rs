@@ -196,11 +196,11 @@ fn the_stores_of_a_region_are_those_of_its_peers() {
 fn heartbeats_that_contradict_themselves_are_refused() {
     let (mut cluster, infos) = three_regions();
     let good = heartbeat(&infos[0]);
-    let stranger = Peer { id: 999, store_id: 1, ..Default::default() };
+    let non_member = Peer { id: 999, store_id: 1, ..Default::default() };
     for bad in [
         RegionHeartbeatRequest { region: None, ..good.clone() },
         RegionHeartbeatRequest { leader: None, ..good.clone() },
-        RegionHeartbeatRequest { leader: Some(stranger), ..good.clone() },
+        RegionHeartbeatRequest { leader: Some(non_member), ..good.clone() },
         RegionHeartbeatRequest { region: Some(Region { peers: vec![], ..infos[0].meta.clone() }), ..good.clone() },
         RegionHeartbeatRequest { region: Some(Region { region_epoch: None, ..infos[0].meta.clone() }), ..good },
     ] {

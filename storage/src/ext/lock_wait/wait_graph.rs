@@ -32,14 +32,14 @@ impl WaitGraph {
     pub fn add(&mut self, source: u64, wait: WaitForEntry) -> Vec<Victim> {
         let mut victims = Vec::new();
         self.insert(source, wait.clone());
-        while let Some(circle) = self.path(wait.wait_for_txn, wait.txn) {
-            let mut circle: Vec<(u64, WaitForEntry)> = circle.into_iter().chain([(source, wait.clone())]).collect();
-            let youngest = (0..circle.len()).max_by_key(|index| circle[*index].1.txn).unwrap_or_default();
-            circle.rotate_left(youngest + 1);
-            let (reporter, victim) = &circle[circle.len() - 1];
+        while let Some(cycle) = self.path(wait.wait_for_txn, wait.txn) {
+            let mut cycle: Vec<(u64, WaitForEntry)> = cycle.into_iter().chain([(source, wait.clone())]).collect();
+            let youngest = (0..cycle.len()).max_by_key(|index| cycle[*index].1.txn).unwrap_or_default();
+            cycle.rotate_left(youngest + 1);
+            let (reporter, victim) = &cycle[cycle.len() - 1];
             let (source, is_itself) = (*reporter, victim.txn == wait.txn);
             self.remove(source, victim);
-            victims.push(Victim { source, circle: circle.into_iter().map(|(_, wait)| wait).collect() });
+            victims.push(Victim { source, circle: cycle.into_iter().map(|(_, wait)| wait).collect() });
             if is_itself {
                 break;
             }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_youngest_gives_up_and_hears_the_whole_circle() {
+    fn the_youngest_gives_up_and_hears_the_whole_cycle() {
         let mut graph = WaitGraph::default();
         for (txn, other) in [(1, 2), (1, 5), (2, 3), (4, 1), (5, 6)] {
             assert_eq!(graph.add(7, wait(txn, other)), []);
@@ -168,20 +168,20 @@ mod tests {
     }
 
     proptest! {
-        /// There is never a circle, nobody gives up without one, and never the oldest.
+        /// There is never a cycle, nobody gives up without one, and never the oldest.
         #[test]
-        fn circles_are_broken_at_the_youngest(waits in prop::collection::vec((0..8u64, 0..8u64), 0..40)) {
+        fn cycles_are_broken_at_the_youngest(waits in prop::collection::vec((0..8u64, 0..8u64), 0..40)) {
             let mut graph = WaitGraph::default();
             for (txn, other) in waits {
-                let closes_circle = reaches(&graph, other, txn);
+                let closes_cycle = reaches(&graph, other, txn);
                 let victims = graph.add(0, wait(txn, other));
-                prop_assert_eq!(!victims.is_empty(), closes_circle);
-                for Victim { circle, .. } in victims {
-                    for (index, wait) in circle.iter().enumerate() {
-                        prop_assert_eq!(wait.wait_for_txn, circle[(index + 1) % circle.len()].txn);
+                prop_assert_eq!(!victims.is_empty(), closes_cycle);
+                for Victim { circle: cycle, .. } in victims {
+                    for (index, wait) in cycle.iter().enumerate() {
+                        prop_assert_eq!(wait.wait_for_txn, cycle[(index + 1) % cycle.len()].txn);
                     }
-                    let victim = circle.last().expect("a circle has waits");
-                    prop_assert!(circle.iter().all(|wait| wait.txn <= victim.txn));
+                    let victim = cycle.last().expect("a circle has waits");
+                    prop_assert!(cycle.iter().all(|wait| wait.txn <= victim.txn));
                     prop_assert!(!graph.waits().any(|wait| wait == victim));
                 }
                 let open: Vec<_> = graph.waits().cloned().collect();

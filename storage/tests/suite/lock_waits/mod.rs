@@ -215,7 +215,7 @@ fn who_leaves_calls_the_next() {
     assert!(world.time.now() < 100_000, "{}", world.time.now());
 }
 
-/// Whoever of the three has closed the circle.
+/// Whoever of the three has closed the cycle.
 #[test]
 fn of_a_deadlock_the_youngest_is_told_at_once() {
     for last in 0..3 {

@@ -39,7 +39,7 @@ use crate::sim::store::{CLUSTER_ID, ident};
 pub struct MistakeCounters {
     /// Messages of another cluster that were refused.
     pub refused: u64,
-    /// Words of strangers that would have ended a peer.
+    /// Messages of non-members that would have ended a peer.
     pub slanders: u64,
     /// Times that the scheduler was set back.
     pub set_back: u64,

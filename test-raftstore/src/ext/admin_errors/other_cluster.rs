@@ -30,7 +30,7 @@ use crate::sim::store::SimStore;
 
 const OTHER_CLUSTER: u64 = 2;
 /// Store and peer that nobody knows.
-const STRANGER: Peer = Peer { id: 1 << 30, store_id: 1 << 30, role: PeerRole::Voter as i32, is_witness: false };
+const NON_MEMBER: Peer = Peer { id: 1 << 30, store_id: 1 << 30, role: PeerRole::Voter as i32, is_witness: false };
 
 /// A write that nobody here has asked for.
 pub(super) fn other_data(region: &Region) -> Modify {
@@ -118,7 +118,7 @@ fn draw_slander(region: &Region, own: &Peer, rng: &mut SeededRng) -> RaftMessage
     let newer = RegionEpoch { conf_ver: epoch.conf_ver + rng.within(1..=5), ..epoch };
     let told = RaftMessage {
         region_id: region.id,
-        from_peer: Some(STRANGER),
+        from_peer: Some(NON_MEMBER),
         to_peer: Some(*own),
         region_epoch: Some(newer),
         ..Default::default()
@@ -129,7 +129,7 @@ fn draw_slander(region: &Region, own: &Peer, rng: &mut SeededRng) -> RaftMessage
     let younger = Peer { id: own.id + rng.within(1..=100), ..*own };
     let heartbeat = Message {
         msg_type: MessageType::MsgHeartbeat as i32,
-        from: STRANGER.id,
+        from: NON_MEMBER.id,
         to: younger.id,
         term: rng.within(1..=100),
         ..Default::default()

@@ -69,7 +69,7 @@ impl Checker for HistoryCheck {
             if self.safe_points.insert(scope, safe_point) == Some(safe_point) {
                 continue;
             }
-            let (history, claims) = (sim.ext.transactions.desk.history(), self.run.claims.borrow());
+            let (history, claims) = (sim.ext.transactions.env.history(), self.run.claims.borrow());
             for txn in
                 history.transactions().filter(|it| it.start_ts < safe_point && claims.scopes[&it.client] == scope)
             {
@@ -93,18 +93,18 @@ impl HistoryCheck {
     }
 
     fn check(&self, sim: &Simulation) -> Result<(), Violation> {
-        let (run, desk) = (&self.run, &sim.ext.transactions.desk);
-        let (commits, claims, history) = (run.commits.lock(), run.claims.borrow(), desk.history());
+        let (run, env) = (&self.run, &sim.ext.transactions.env);
+        let (commits, claims, history) = (run.commits.lock(), run.claims.borrow(), env.history());
         for scope in run.scopes() {
             let truth = Truth { commits: &commits, scope };
             let mut decided = History::default();
             for txn in history.transactions().filter(|txn| claims.scopes[&txn.client] == scope) {
                 let mut told = self.outcomes.get(&txn.start_ts).unwrap_or(&txn.told).clone();
-                told.extend(desk.failed.borrow().contains(&txn.start_ts).then_some(Fate::RolledBack));
+                told.extend(env.failed.borrow().contains(&txn.start_ts).then_some(Fate::RolledBack));
                 decided.begin(Transaction { told: [truth.check_transaction(txn, &told)?].into(), ..txn.clone() });
             }
             truth.check_real_time(&decided)?;
-            sharing::check(&decided, &desk.shares.borrow())?;
+            sharing::check(&decided, &env.shares.borrow())?;
             let flashbacks: Vec<&Flashback> = claims.flashbacks.iter().filter(|it| it.scope == scope).collect();
             flashbacks.iter().try_for_each(|flashback| truth.check_flashback(flashback))?;
             run.keys.iter().try_for_each(|key| truth.check_origins(key, &decided, &flashbacks))?;

@@ -18,7 +18,7 @@ use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Event as Sent, Res
 use raftstore::event::{EventSubscriber, RegionEvent};
 use raftstore::{RegionSnapshot, Router};
 
-use super::desk::Commands;
+use super::env::Commands;
 use crate::sim::StoreSnapshot;
 use crate::sim::disk::SimDisk;
 

@@ -9,7 +9,7 @@ use storage::mvcc::Key;
 use storage::{Cf, Modify, Reader};
 
 use super::changes::Fetch;
-use super::desk::Service;
+use super::env::Service;
 use super::tasks::Owner;
 use crate::cluster::driver::header;
 use crate::faults::FaultMix;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use storage::ext::stages::Stage;
 
-use super::desk::Letter;
+use super::env::Letter;
 use super::tasks::{Owner, TaskId};
 use crate::sim::driver::{Broken, Simulation};
 use crate::verdict::FailureKind;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 
 use super::changes::ChangeService;
-use super::desk::{Letter, Reply, Service, Wish};
+use super::env::{Effect, Letter, Reply, Service};
 use super::tasks::{Owner, TaskId};
 use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
@@ -117,12 +117,12 @@ impl Simulation {
         };
         // In production a store learns a safe point well before any store deletes below it.
         if let Some((_, service)) = store.and_then(|store| self.ext.transactions.services.get(&store))
-            && !self.ext.transactions.desk.is_combined
+            && !self.ext.transactions.env.is_combined
         {
-            self.ext.transactions.desk.gc.tell(service.commands.safe_point());
+            self.ext.transactions.env.gc.tell(service.commands.safe_point());
         }
-        self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
-        self.ext.transactions.desk.has_delays.set(self.has_delays());
+        self.ext.transactions.env.history().forget_before(self.ext.transactions.env.gc.safe_point());
+        self.ext.transactions.env.has_delays.set(self.has_delays());
         stages::reset();
         self.ext.transactions.tasks.poll(task);
         let stage = stages::collect(&mut Default::default());
@@ -130,20 +130,20 @@ impl Simulation {
             self.note_wait(store, task, stage);
         }
         if stage == Some(Stage::Conflict) {
-            self.ext.transactions.desk.count_call("hot key", "waited");
+            self.ext.transactions.env.count_call("hot key", "waited");
         }
-        if let Some((id, details)) = self.ext.transactions.desk.violation.take() {
+        if let Some((id, details)) = self.ext.transactions.env.violation.take() {
             return Err(Broken::safety(id, details));
         }
-        for wish in self.ext.transactions.desk.take() {
-            self.carry_out(wish);
+        for effect in self.ext.transactions.env.take() {
+            self.carry_out(effect);
         }
         store.map_or(Ok(()), |store| self.after_step(store, &[]))
     }
 
-    fn carry_out(&mut self, wish: Wish) {
-        match wish {
-            Wish::Send { client, store, letter, reply } => {
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Send { client, store, letter, reply } => {
                 self.ext.transactions.last_call += 1;
                 let call = self.ext.transactions.last_call;
                 self.ext.transactions.calls.insert(call, reply);
@@ -157,18 +157,18 @@ impl Simulation {
                 }
                 self.push_transaction(PATIENCE, TransactionEvent::GiveUp { call });
             }
-            Wish::Answer { call, reply } => {
+            Effect::Answer { call, reply } => {
                 if let Some(delay) = self.draw_arrivals().pop() {
                     self.push_transaction(delay, TransactionEvent::Reply { call, reply });
                 }
             }
-            Wish::Timestamp(client) => {
+            Effect::Timestamp(client) => {
                 let delay = self.draw_wait(20..=1_000);
                 self.push_transaction(delay, TransactionEvent::Timestamp(client));
             }
-            Wish::Pause(micros, client) => self.push_transaction(micros, TransactionEvent::Paused(client)),
-            Wish::Spawn(client, work) => self.ext.transactions.tasks.spawn(Owner::Client(client), work),
-            Wish::Log(line) => self.note("program", 0, 0, vec![("what", line.into())]),
+            Effect::Pause(micros, client) => self.push_transaction(micros, TransactionEvent::Paused(client)),
+            Effect::Spawn(client, work) => self.ext.transactions.tasks.spawn(Owner::Client(client), work),
+            Effect::Log(line) => self.note("program", 0, 0, vec![("what", line.into())]),
         }
     }
 
@@ -192,10 +192,10 @@ impl Simulation {
         if let Some((_, service)) = transactions.services.get(&store).filter(|(life, _)| *life == incarnation) {
             return Some(service.clone());
         }
-        let outside = Arc::new(transactions.desk.stores.clone());
+        let outside = Arc::new(transactions.env.stores.clone());
         let commands = TxnStore::new(raftstore::RaftStorage::new(router.clone()), Limits::default());
         let commands = commands.with_timestamps(outside.clone()).with_waiting(outside, LockWaits::default());
-        if transactions.desk.is_combined {
+        if transactions.env.is_combined {
             commands.safe_point().suspect(u64::MAX); // Until its GC job has started.
         }
         let changes = Rc::new(ChangeService::new(router.clone(), sim_store.engines.kv.clone()));
@@ -222,11 +222,11 @@ impl Simulation {
                 let _ = service.commands.resolve().await;
             });
         }
-        let desk = transactions.desk.clone();
+        let env = transactions.env.clone();
         transactions.deadlines.on_arrival(transactions.tasks.next_id(), call, &letter);
         transactions.tasks.spawn(Owner::Store { store, incarnation }, async move {
             let reply = letter.open(service).await;
-            desk.wish(Wish::Answer { call, reply });
+            env.request(Effect::Answer { call, reply });
         });
     }
 }

@@ -12,7 +12,7 @@ use crate::snapshot_isolation::{Fate, Violation, check};
 impl Transactions {
     /// No client begins another transaction.
     pub fn close(&self) {
-        self.desk.close();
+        self.env.close();
     }
 
     /// Whether no client is at a transaction.
@@ -37,7 +37,7 @@ impl Transactions {
                     writeln!(
                         lines,
                         "client {client} has not finished its transaction: it {}",
-                        self.desk.last_sent(client)
+                        self.env.last_sent(client)
                     )
                 }
                 Owner::Store { store, .. } => {
@@ -63,20 +63,20 @@ impl Transactions {
 
     /// What became of the clients, if the history keeps all rules.
     fn check(&self) -> Result<TransactionCounters, Violation> {
-        let history = self.desk.history();
+        let history = self.env.history();
         let ended = |fate: fn(&Fate) -> bool| history.transactions().filter(|txn| txn.told.iter().any(fate)).count();
         let committed = ended(|fate| matches!(fate, Fate::Committed(_))) as u64;
         let rolled_back = ended(|fate| *fate == Fate::RolledBack) as u64;
-        let counters = TransactionCounters { committed, rolled_back, ..*self.desk.counters() };
-        if self.desk.is_combined {
+        let counters = TransactionCounters { committed, rolled_back, ..*self.env.counters() };
+        if self.env.is_combined {
             return Ok(counters);
         }
         check(&history)?;
         let skewed = self.workload.check(&history)?;
-        for _ in 0..super::sharing::check(&history, &self.desk.shares.borrow())? {
-            self.desk.count_call("shared lock", "held together");
+        for _ in 0..super::sharing::check(&history, &self.env.shares.borrow())? {
+            self.env.count_call("shared lock", "held together");
         }
-        let fed = self.desk.fed();
+        let fed = self.env.fed();
         fed.check(&history)?;
         Ok(TransactionCounters { skewed, fed: fed.count(), ..counters })
     }
@@ -100,7 +100,7 @@ impl Simulation {
 
     /// How often each call of the project's own client had each outcome.
     pub fn client_calls(&self) -> CallCounts {
-        self.ext.transactions.desk.calls()
+        self.ext.transactions.env.calls()
     }
 
     /// The history of all transactions is one of snapshot isolation.

@@ -35,7 +35,7 @@ impl Transaction<'_> {
             let has_conflict = result.locked_with_conflict_ts > 0;
             let is_marked = result.r#type == PessimisticLockKeyResultType::LockResultLockedWithConflict as i32;
             assert_eq!(is_marked, has_conflict, "invariant T-STATUS: a forced lock's type shows its conflict");
-            self.port.desk().count_call("forced lock", if has_conflict { "conflict" } else { "ok" });
+            self.port.env().count_call("forced lock", if has_conflict { "conflict" } else { "ok" });
             if has_conflict {
                 // The client repeats its statement at a timestamp that sees the conflicting write.
                 self.plan.for_update_ts = self.port.timestamp().await?.max(locked_at);

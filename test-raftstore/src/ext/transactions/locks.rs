@@ -59,7 +59,7 @@ fn standing(status: CheckTxnStatusResponse) -> Standing {
 impl Port {
     /// Asks at the primary key. `caller_start_ts` is that of a reader, else 0.
     pub async fn standing(&mut self, lock: &LockInfo, caller_start_ts: u64) -> Step<Standing> {
-        self.desk().counters().met += 1;
+        self.env().counters().met += 1;
         let current_ts = self.timestamp().await?;
         // Clients that know only `Cleanup` cannot resolve an async commit, which a pessimistic lock may become.
         if matches!(lock.lock_type(), Op::Put | Op::Del | Op::Lock) && !lock.use_async_commit && self.rng.chance(200) {
@@ -74,7 +74,7 @@ impl Port {
         let (key, start_version) = (lock.primary_lock.clone(), lock.lock_version);
         let request = CleanupRequest { key, start_version, current_ts, context: None };
         let response = self.ask_for(&lock.primary_lock, request).await?;
-        self.desk().count_call("cleanup", if response.error.is_some() { "locked" } else { "ok" });
+        self.env().count_call("cleanup", if response.error.is_some() { "locked" } else { "ok" });
         let fate = match (response.error, response.commit_version) {
             (Some(error), _) => {
                 assert!(error.locked.is_some(), "invariant T-STATUS: Cleanup failed: {error:?}");
@@ -151,7 +151,7 @@ impl Port {
             Standing::Ended(Fate::Committed(commit_ts)) => commit_ts,
             Standing::Ended(Fate::RolledBack) | Standing::Lost => 0,
         };
-        self.desk().counters().resolved += 1;
+        self.env().counters().resolved += 1;
         let (start_version, key) = (lock.lock_version, &lock.key);
         if lock.lock_type == Op::PessimisticLock as i32 {
             let (for_update_ts, keys) = (lock.lock_for_update_ts, vec![key.clone()]);

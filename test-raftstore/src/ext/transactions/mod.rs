@@ -6,7 +6,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `tasks.rs` | futures, polled when the event loop says so |
-//! | `desk.rs` | what they want from the world, and what clients have seen |
+//! | `env.rs` | the effects that they request, and what clients have seen |
 //! | `events.rs` | commands on their way to a store and back: late, twice, or never |
 //! | `deadlines.rs` | the invariant that stores respond in time |
 //! | `port.rs` | a client finds the right store |
@@ -24,7 +24,7 @@ mod changes;
 #[cfg(test)]
 mod corruption_tests;
 mod deadlines;
-pub(crate) mod desk;
+pub(crate) mod env;
 mod events;
 mod finish;
 mod force_lock;
@@ -55,10 +55,10 @@ use raftstore::split::{bound_for_raw, bound_for_transactional};
 use scheduler::state::TimestampOracle;
 use storage::MemEngine;
 
-pub use self::desk::{CallCounts, TransactionCounters};
+pub use self::env::{CallCounts, TransactionCounters};
 pub use self::events::TransactionEvent;
 
-use self::desk::{Desk, Reply, Service};
+use self::env::{ClientEnv, Reply, Service};
 pub(crate) use self::own_client::is_own_raw_key;
 use self::own_client::{Process, World, bulk};
 use self::port::Port;
@@ -78,7 +78,7 @@ const AUDITOR: u64 = 0;
 pub struct Transactions {
     rng: SeededRng,
     pub(crate) tasks: Tasks,
-    pub(crate) desk: Rc<Desk>,
+    pub(crate) env: Rc<ClientEnv>,
     pub(crate) workload: Rc<Workload>,
     scheduler: Arc<SimScheduler>,
     oracle: TimestampOracle<MemEngine>,
@@ -104,7 +104,7 @@ impl Transactions {
         let mut transactions = Self {
             workload: Rc::new(Workload::draw(&mut rng)),
             tasks: Tasks::default(),
-            desk: Rc::default(),
+            env: Rc::default(),
             scheduler: scheduler.clone(),
             oracle: load_oracle(&oracle_disk),
             oracle_disk,
@@ -137,7 +137,7 @@ impl Transactions {
 
     /// No clients, for a run whose workloads start their own.
     pub(crate) fn for_combined(seed: u64, scheduler: &Arc<SimScheduler>, clock: &Arc<AtomicU64>) -> Self {
-        Self { desk: Rc::new(Desk::for_combined()), ..Self::new(seed, false, scheduler, clock) }
+        Self { env: Rc::new(ClientEnv::for_combined()), ..Self::new(seed, false, scheduler, clock) }
     }
 
     /// Some runs also have a raw client, up to two garbage collectors, an operator who flashes back and destroys keys, and
@@ -155,14 +155,14 @@ impl Transactions {
             self.tasks.spawn(Owner::Client(archivist), own_client::keep_archive(process, port));
             readers.push(archivist);
         }
-        self.desk.gc.protect(readers, has_feed);
+        self.env.gc.protect(readers, has_feed);
         let service = if rng.chance(500) { "gc_worker" } else { "workload" };
         for collector in collectors.into_iter().take(rng.within(0..=2) as usize) {
             let (process, port) = (self.process(collector, 0, seed, clock), self.port(collector, 0, seed));
             self.tasks.spawn(Owner::Client(collector), own_client::collect_garbage(process, port, service));
         }
         for (client, program) in
-            self.desk.tenants.programs(seed, |client, deaths| self.process(client, deaths, seed, clock))
+            self.env.tenants.programs(seed, |client, deaths| self.process(client, deaths, seed, clock))
         {
             self.tasks.spawn(Owner::Client(client), program);
         }
@@ -173,7 +173,7 @@ impl Transactions {
         let keys = std::iter::once(&[][..]).chain(self.workload.free_keys().iter().map(|key| &key[..]));
         let transactional = keys.map(bound_for_transactional);
         let raw = own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2);
-        let mut all: Vec<Bytes> = transactional.chain(raw).chain(self.desk.tenants.split_keys()).collect();
+        let mut all: Vec<Bytes> = transactional.chain(raw).chain(self.env.tenants.split_keys()).collect();
         all.extend(self.extra_split_keys.iter().cloned());
         all.sort();
         all
@@ -181,7 +181,7 @@ impl Transactions {
 
     pub(crate) fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
         let rng = SeededRng::stream(seed, &format!("own client {client}"));
-        Process::new(client, rng, (&self.desk, &self.scheduler, clock), death_permille)
+        Process::new(client, rng, (&self.env, &self.scheduler, clock), death_permille)
     }
 
     /// In half of the runs somebody follows all changes. Returns whether in this one.
@@ -191,9 +191,9 @@ impl Transactions {
             return false;
         }
         let client = clients + 1;
-        let world = World::new(client, &self.desk, &self.scheduler, clock, rng.within(0..=u64::MAX - 1));
+        let world = World::new(client, &self.env, &self.scheduler, clock, rng.within(0..=u64::MAX - 1));
         let death_permille = *rng.pick(&[0, 10, 50]).unwrap_or(&0);
-        let subscriber = Subscriber { rng, desk: self.desk.clone(), world: Arc::new(world), death_permille };
+        let subscriber = Subscriber { rng, env: self.env.clone(), world: Arc::new(world), death_permille };
         self.tasks.spawn(Owner::Client(client), subscriber.live());
         true
     }
@@ -214,7 +214,7 @@ impl Transactions {
 
     pub(crate) fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
         let rng = SeededRng::stream(seed, &format!("transactions of {client}"));
-        Port::new(client, rng, self.desk.clone(), self.scheduler.clone(), death_permille)
+        Port::new(client, rng, self.env.clone(), self.scheduler.clone(), death_permille)
     }
 }
 

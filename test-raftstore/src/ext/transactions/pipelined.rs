@@ -26,10 +26,10 @@ impl Transaction<'_> {
             is_whole &= self.check_buffer(&writes).await?;
         }
         let (start_version, commit_version) = (self.start_ts, self.commit_primary().await?);
-        self.port.desk().require("T-BUFFER", is_whole, || {
+        self.port.env().require("T-BUFFER", is_whole, || {
             format!("transaction {start_version} committed, although a flushed write was missing from its buffer")
         });
-        self.port.desk().count_call("pipelined commit", "ok");
+        self.port.env().count_call("pipelined commit", "ok");
         let keys: Vec<Bytes> = self.plan.writes.keys().cloned().collect();
         let resolve = |_: &[Bytes]| ResolveLockRequest { start_version, commit_version, ..Default::default() };
         for (_, answer) in self.port.ask(&keys, resolve).await? {
@@ -97,7 +97,7 @@ impl Transaction<'_> {
             }
             for pair in answer.pairs {
                 let is_last = writes.get(&pair.key).is_some_and(|write| write.mutation(&pair.key).value == pair.value);
-                self.port.desk().require("T-BUFFER", is_last, || {
+                self.port.env().require("T-BUFFER", is_last, || {
                     format!("transaction {version} read {pair:?} from its buffer, which is not what it flushed last")
                 });
                 found += 1;

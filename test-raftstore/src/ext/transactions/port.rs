@@ -17,7 +17,7 @@ use storage::mvcc::Key;
 use storage::txn::TxnResponse;
 use storage::txn::command::AnyCommand;
 
-use super::desk::{Desk, Letter, Wish};
+use super::env::{ClientEnv, Effect, Letter};
 use crate::rng::SeededRng;
 use crate::sim::client::region_cache::RegionCache;
 use crate::sim::world::SimScheduler;
@@ -43,7 +43,7 @@ pub struct Port {
     pub rng: SeededRng,
     /// The start timestamp of its latest transaction.
     pub(super) start_ts: u64,
-    desk: Rc<Desk>,
+    env: Rc<ClientEnv>,
     scheduler: Arc<SimScheduler>,
     regions: RegionCache,
     /// How often it dies at a step.
@@ -52,23 +52,29 @@ pub struct Port {
 
 impl Port {
     /// A client that knows nothing yet.
-    pub fn new(client: u64, rng: SeededRng, desk: Rc<Desk>, scheduler: Arc<SimScheduler>, death_permille: u32) -> Self {
-        Self { client, rng, start_ts: 0, desk, scheduler, regions: RegionCache::default(), death_permille }
+    pub fn new(
+        client: u64,
+        rng: SeededRng,
+        env: Rc<ClientEnv>,
+        scheduler: Arc<SimScheduler>,
+        death_permille: u32,
+    ) -> Self {
+        Self { client, rng, start_ts: 0, env, scheduler, regions: RegionCache::default(), death_permille }
     }
 
     /// What it shares with others.
-    pub fn desk(&self) -> &Desk {
-        &self.desk
+    pub fn env(&self) -> &ClientEnv {
+        &self.env
     }
 
     /// Where it notes what it sees.
     pub fn history(&self) -> RefMut<'_, History> {
-        self.desk.history()
+        self.env.history()
     }
 
     /// Its process was started again.
     pub fn start_again(&mut self) {
-        self.desk.counters().died += 1;
+        self.env.counters().died += 1;
         self.regions = RegionCache::default();
     }
 
@@ -79,7 +85,7 @@ impl Port {
     /// Waits.
     pub async fn pause(&mut self, micros: u64) -> Step<()> {
         let (done, waiting) = oneshot::channel();
-        self.desk.wish(Wish::Pause(micros, done));
+        self.env.request(Effect::Pause(micros, done));
         // The world does not forget anybody who waits.
         let _ = waiting.await;
         self.may_die()
@@ -93,7 +99,7 @@ impl Port {
     /// A timestamp of the scheduler, behind all that it has given to anybody.
     pub async fn timestamp(&mut self) -> Step<u64> {
         let (reply, answer) = oneshot::channel();
-        self.desk.wish(Wish::Timestamp(reply));
+        self.env.request(Effect::Timestamp(reply));
         let ts = answer.await.expect("invariant: the simulated scheduler answers");
         self.may_die()?;
         Ok(ts)
@@ -162,7 +168,7 @@ impl Port {
             ..command.take_context()
         };
         let (reply, answer) = oneshot::channel();
-        self.desk.wish(Wish::Send { client: self.client, store, letter: Letter::new(ctx, command), reply });
+        self.env.request(Effect::Send { client: self.client, store, letter: Letter::new(ctx, command), reply });
         self.may_die()?;
         let answer = answer.await.ok().map(|answer| {
             *answer.downcast::<C::Response>().unwrap_or_else(|_| panic!("invariant: a command has one type of answer"))
@@ -173,8 +179,8 @@ impl Port {
         }
         match answer.as_ref().map(C::Response::region_error) {
             Some(None) if replica_read => {
-                self.desk.counters().elsewhere += 1;
-                self.desk.counters().stale += u64::from(stale_read);
+                self.env.counters().elsewhere += 1;
+                self.env.counters().stale += u64::from(stale_read);
                 return Ok(answer);
             }
             Some(Some(error)) if error.data_is_not_ready.is_some() => {}

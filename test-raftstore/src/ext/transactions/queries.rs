@@ -101,7 +101,7 @@ impl Transaction<'_> {
                 continue;
             }
             assert_eq!(answer.other_error, "", "invariant T-READ: a query failed");
-            self.port.desk().counters().queried += 1;
+            self.port.env().counters().queried += 1;
             found.extend(pairs(&answer.data));
             start = next;
         }

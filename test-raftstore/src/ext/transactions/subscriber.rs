@@ -15,7 +15,7 @@ use proto::cdcpb::ChangeDataEvent;
 
 use super::changes::Fetch;
 use super::compose;
-use super::desk::{Desk, Letter};
+use super::env::{ClientEnv, Letter};
 use super::own_client::{World, is_archived};
 use crate::rng::SeededRng;
 use crate::show::Show;
@@ -108,7 +108,7 @@ impl Fed {
 /// See the module.
 pub(super) struct Subscriber {
     pub(super) rng: SeededRng,
-    pub(super) desk: Rc<Desk>,
+    pub(super) env: Rc<ClientEnv>,
     pub(super) world: Arc<World>,
     /// How often he forgets everything but what he was told for certain.
     pub(super) death_permille: u32,
@@ -120,23 +120,23 @@ impl Subscriber {
         let sender = Sender::new(self.world.clone(), PATIENCE);
         let (mut until, mut last_stream) = (None, 0);
         loop {
-            let since = self.desk.fed().resolved;
+            let since = self.env.fed().resolved;
             let mut connection = Connection::new(&sender, usize::MAX);
             let id = connection.feeds.add(Feed::new(0, (Bytes::new(), Bytes::new()), since, false));
             // In the end he lives: who begins anew all the time never gets to the end of what was there before.
             while until.is_some() || !self.rng.chance(self.death_permille) {
-                if until.is_none() && self.desk.is_closed() {
+                if until.is_none() && self.env.is_closed() {
                     until = self.world.timestamp().await.ok();
                 }
-                if until.is_some_and(|until| self.desk.fed().resolved >= until) {
+                if until.is_some_and(|until| self.env.fed().resolved >= until) {
                     return;
                 }
                 connection.poll(&[id], &mut last_stream).await;
                 while let Some(batch) = connection.feeds.next_changes(id).transpose() {
                     match batch {
-                        Ok(batch) => self.desk.fed().take(batch),
+                        Ok(batch) => self.env.fed().take(batch),
                         Err(error) => {
-                            self.desk.require("A-FINAL", false, || format!("the feed has ended: {error}"));
+                            self.env.require("A-FINAL", false, || format!("the feed has ended: {error}"));
                             return;
                         }
                     }

@@ -39,7 +39,7 @@ pub struct Transaction<'a> {
 impl<'a> Transaction<'a> {
     /// Begins.
     pub async fn begin(port: &'a mut Port) -> Step<Self> {
-        if !port.desk().is_closed() && port.rng.chance(50) {
+        if !port.env().is_closed() && port.rng.chance(50) {
             let now = port.timestamp().await?;
             port.send_future_timestamp(now).await?;
         }
@@ -91,7 +91,7 @@ impl<'a> Transaction<'a> {
             Standing::Ended(_) if goes_past => self.passed.0.push(name),
             _ => return self.port.resolve(&lock, standing).await,
         }
-        self.port.desk().counters().passed += 1;
+        self.port.env().counters().passed += 1;
         Ok(())
     }
 
@@ -135,7 +135,7 @@ impl<'a> Transaction<'a> {
     /// The same with shared locks, once the transaction has locked its primary.
     pub async fn share(&mut self, keys: &[Bytes]) -> Step<Vec<Option<Bytes>>> {
         self.plan.writes.extend(keys.iter().map(|key| (key.clone(), Write::SharedLock)));
-        self.port.desk().shares.borrow_mut().extend(keys.iter().map(|key| (self.start_ts, key.clone())));
+        self.port.env().shares.borrow_mut().extend(keys.iter().map(|key| (self.start_ts, key.clone())));
         self.lock(keys).await
     }
 
@@ -164,7 +164,7 @@ impl<'a> Transaction<'a> {
         if self.plan.for_update_ts == 0 || self.port.rng.chance(500) {
             return Ok(());
         }
-        self.port.desk().counters().heartbeats += 1;
+        self.port.env().counters().heartbeats += 1;
         let request = TxnHeartBeatRequest {
             primary_lock: self.plan.primary.clone(),
             start_version: self.start_ts,
@@ -299,7 +299,7 @@ impl<'a> Transaction<'a> {
             Some(_) => Promise::Locked(promises.iter().map(|(_, least)| *least).max().unwrap_or_default()),
         };
         if let Promise::Committed(commit_ts) | Promise::Locked(commit_ts) = promise {
-            self.port.desk().counters().promised += 1;
+            self.port.env().counters().promised += 1;
             self.acknowledge(commit_ts);
         }
         promise

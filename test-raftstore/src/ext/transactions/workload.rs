@@ -260,7 +260,7 @@ fn sum(values: &Values, keys: &[Bytes], default: i64) -> Option<i64> {
 
 /// Makes one transaction after the other until there are to be no more.
 pub async fn live(workload: std::rc::Rc<Workload>, mut port: Port) {
-    while !port.desk().is_closed() {
+    while !port.env().is_closed() {
         if workload.run_one(&mut port).await == Err(Stop::Died) {
             port.start_again();
         }

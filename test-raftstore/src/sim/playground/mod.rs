@@ -142,8 +142,8 @@ impl Simulation {
     /// Whether an event can be seen: it is about the data of users, or about a whole store. Stores also tell each other
     /// that they live.
     pub(crate) fn is_shown(&self, event: &TraceEvent) -> bool {
-        let is_sign_of_life = event.region == 0 && ["send", "deliver", "drop"].contains(&event.kind);
-        SHOWN.contains(&event.kind) && !is_sign_of_life && self.is_shown_region(event.region)
+        let is_liveness_message = event.region == 0 && ["send", "deliver", "drop"].contains(&event.kind);
+        SHOWN.contains(&event.kind) && !is_liveness_message && self.is_shown_region(event.region)
     }
 
     /// Behind the data of users is a region that stays empty. The scheduler balances that too.

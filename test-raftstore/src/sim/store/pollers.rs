@@ -20,7 +20,7 @@ use crate::sim::world::Outbox;
 type SimPoller = RaftPoller<SimDisk, Outbox>;
 
 /// See the module. The router holds a handle to them, and they hold the router: when this value goes, the pollers go,
-/// and with them the circle.
+/// and with them the reference cycle.
 pub struct Pollers(Arc<Shared>);
 
 struct Shared {

@@ -399,8 +399,8 @@ async fn other_clients_get_what_they_know_from_tikv() {
     let elsewhere = ChangeDataRequest { region_id: 9999, ..request.clone() };
     assert!(refused(located.address.clone(), elsewhere).await.region_not_found.is_some());
     let header = Some(Header { cluster_id: 1, ..Default::default() });
-    let stranger = ChangeDataRequest { header, ..request.clone() };
-    assert!(refused(located.address.clone(), stranger).await.cluster_id_mismatch.is_some());
+    let of_other_cluster = ChangeDataRequest { header, ..request.clone() };
+    assert!(refused(located.address.clone(), of_other_cluster).await.cluster_id_mismatch.is_some());
     let follower = (0..3).map(|number| cluster.store_addr(number)).find(|address| *address != located.address);
     let error = refused(follower.expect("three stores").to_owned(), request.clone()).await;
     assert_eq!(error.not_leader.expect("it does not lead").leader, Some(located.leader));

@@ -34,7 +34,7 @@
 //! | `turnover` | much of that at the same time, with 300 regions and a scheduler that is killed |
 //! | `splits` | regions are split under an official client that goes on |
 //! | `merges` | regions merge under a bank and a change feed |
-//! | `strangers` | requests of all kinds with some fields changed, and noise on the status port |
+//! | `untrusted_input` | requests of all kinds with some fields changed, and noise on the status port |
 //! | `dead_clients` | locks that are left in odd states, and who comes upon them |
 //! | `ctl` | `tinykv-ctl` on stores, versions, keys and the replica count, also with a limited certificate |
 //! | `stopped_folder` | what `tinykv-ctl raft` shows of a store that is stopped |
@@ -114,10 +114,10 @@ mod snapshots;
 mod splits;
 mod sql;
 mod stopped_folder;
-mod strangers;
 mod supervision;
 mod transactions;
 mod turnover;
+mod untrusted_input;
 mod up;
 mod wiped_scheduler;
 mod workload;

@@ -48,7 +48,7 @@ impl Campaign {
     fn serve(&mut self, mut leader: u64, rounds: usize) -> Result<(), Violation> {
         let mut target = self.propose(leader)?;
         for _ in 0..rounds {
-            self.retire_strangers(leader)?;
+            self.retire_non_members(leader)?;
             self.round()?;
             let marks = self.world.group.members[&leader].seen.marks;
             let term_of_target = self.world.group.members[&leader].seen.log.term(target.0);
@@ -79,7 +79,7 @@ impl Campaign {
     /// Every running node has said what became of the reads that were asked of it, after one more round of heartbeats.
     fn answer_reads(&mut self, leader: u64) -> Result<(), Violation> {
         self.settle()?;
-        self.retire_strangers(leader)?;
+        self.retire_non_members(leader)?;
         for _ in 0..self.mix.config.heartbeat_tick {
             self.round()?;
         }
@@ -95,7 +95,7 @@ impl Campaign {
 
     /// Nodes outside the group are switched off, as their owner would do: without pre-vote they could go on campaigning for ever. Who belongs
     /// to it runs.
-    fn retire_strangers(&mut self, leader: u64) -> Result<(), Violation> {
+    fn retire_non_members(&mut self, leader: u64) -> Result<(), Violation> {
         let member = &self.world.group.members[&leader];
         let Some(node) = member.node().filter(|_| member.seen.marks.applied == member.seen.marks.last) else {
             return Ok(());

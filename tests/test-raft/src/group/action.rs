@@ -50,7 +50,7 @@ pub enum Action {
     ForwardRead(u64),
     /// A node asks its leader for a snapshot.
     RequestSnapshot(u64),
-    /// A leader is told to give a sign of life.
+    /// A leader is told to send heartbeats.
     Ping(u64),
     /// A node is given another priority.
     SetPriority(u64, i64),

@@ -5,7 +5,7 @@
 pub enum Breakage {
     /// A crash loses the vote, but not the term.
     ForgetVote,
-    /// A crash loses term and vote of the last ballot.
+    /// A crash loses the latest term and vote.
     ForgetBallot,
     /// Messages that must wait for the disk leave at once.
     SendBeforeWrite,

@@ -55,7 +55,7 @@ impl Jobs {
 
     fn start(&mut self, sim: &mut Simulation, store: u64, incarnation: u64) {
         let (Some(service), Some(running)) = (sim.service_of(store), &sim.stores[&store].running) else { return };
-        let world = World::new(CLIENTS + store, &sim.ext.transactions.desk, &sim.scheduler, &sim.true_time, sim.step);
+        let world = World::new(CLIENTS + store, &sim.ext.transactions.env, &sim.scheduler, &sim.true_time, sim.step);
         let host = SimHost(Sender::new(Arc::new(world), REQUEST_TIMEOUT));
         let (router, settings, log) = (running.parts.router.clone(), self.settings, sim.logger.clone());
         let (rounds, handle) =

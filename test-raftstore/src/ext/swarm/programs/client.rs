@@ -70,13 +70,13 @@ impl Client {
     /// Says what the program does, for the trace and for the report of a stuck run.
     pub(super) fn report(&self, state: &str) {
         let line = format!("{} {state}", self.name());
-        self.process.desk.log(line.clone());
+        self.process.env.log(line.clone());
         self.run.programs.borrow_mut().insert(self.process.client, line);
     }
 
     /// Fails the run with the invariant `rule`, unless it `holds`.
     pub(super) fn require(&self, rule: &'static str, holds: bool, details: impl FnOnce() -> String) {
-        self.process.desk.require(rule, holds, || format!("{}: {}", self.name(), details()));
+        self.process.env.require(rule, holds, || format!("{}: {}", self.name(), details()));
     }
 
     /// Counts the program as in progress on these sorted keys, until the result is dropped.
@@ -94,9 +94,9 @@ impl Client {
     /// A past timestamp: often exactly that of a transaction or a safe point, and sometimes one that GC has passed.
     pub(super) async fn draw_timestamp(&mut self) -> u64 {
         let (now, safe_point) = (self.now().await, self.safe_point());
-        let Process { desk, rng, .. } = &mut self.process;
+        let Process { env, rng, .. } = &mut self.process;
         let ts = match rng.below(8) {
-            0..3 => desk.history().transactions().nth_back(rng.below(3) as usize).map_or(now, |txn| txn.start_ts),
+            0..3 => env.history().transactions().nth_back(rng.below(3) as usize).map_or(now, |txn| txn.start_ts),
             3 => safe_point,
             4 => rng.within(0..=now),
             5 if safe_point > 0 => rng.within(0..=safe_point),
@@ -123,7 +123,7 @@ impl Client {
         name: &'static str,
         call: impl AsyncFnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let permille = if self.process.desk.is_closed() { 0 } else { 250 };
+        let permille = if self.process.env.is_closed() { 0 } else { 250 };
         let within = *self.process.rng.pick(&[5_000, 20_000, 60_000, 300_000]).unwrap_or(&0);
         let result = self.process.draw_deadline(permille, within).cuts_short(Box::pin(call(self))).await;
         let result = result.unwrap_or_else(|| Err(Error::Undetermined("the process was killed".to_owned())));
@@ -135,7 +135,7 @@ impl Client {
                 let is_late = error.to_string().contains("deadline exceeded");
                 self.require("L-CALL", !(self.must_be_served && is_late), || format!("{name} failed: {error}"));
                 // After healing, a restart would hide a client that cannot recover.
-                if self.process.desk.is_closed() { self.process.use_defaults() } else { self.process.restart() }
+                if self.process.env.is_closed() { self.process.use_defaults() } else { self.process.restart() }
             }
         }
         result

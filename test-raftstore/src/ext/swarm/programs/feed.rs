@@ -67,7 +67,7 @@ pub(super) async fn watch(
         connection.resolve_old_locks(&ids).await;
         let longest_pause = if client.process.rng.chance(30) { 800_000 } else { 60_000 };
         // A store sends only a few rows for each poll, so a long backlog would outlast the time for healing.
-        let haste = if client.process.desk.is_closed() { 10 } else { 1 };
+        let haste = if client.process.env.is_closed() { 10 } else { 1 };
         client.process.pause(longest_pause / haste).await;
     }
     Ok(())
@@ -127,7 +127,7 @@ mod tests {
             for _ in 0..100 {
                 write(&mut client, &keys).await.unwrap();
             }
-            client.process.desk.close();
+            client.process.env.close();
             let (until, began) = (client.now().await, client.world().now());
             watch(&mut client, &keys, &mut 1, until, 1).await.unwrap();
             result.set(Some(client.world().now() - began));

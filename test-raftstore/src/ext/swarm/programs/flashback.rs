@@ -31,7 +31,7 @@ pub(super) async fn revert(client: &mut Client) {
             }
             Err(Error::Refused(reason))
                 if reason.contains("its record is lost")
-                    && client.process.desk.is_closed()
+                    && client.process.env.is_closed()
                     && client.world().scheduler().resets() > resets =>
             {
                 let _repeated = client.attempt("open all regions", async |client| open_all(client).await).await;
@@ -55,6 +55,6 @@ pub(super) async fn request(client: &Client, keys: &[Bytes], version: u64) -> Re
         client.run.claims.borrow_mut().flashbacks.push(flashback);
     };
     record(None);
-    client.process.desk.log(format!("client {} reverts {} to {version}", client.process.client, interval(&span(keys))));
+    client.process.env.log(format!("client {} reverts {} to {version}", client.process.client, interval(&span(keys))));
     client.maintenance().flashback(span(keys), version).await.inspect(|commit_ts| record(Some(*commit_ts)))
 }

@@ -65,7 +65,7 @@ impl Programs {
                 _ => self.rng.within(0..=keyspaces as u64) as usize,
             };
             self.spawn(sim, Some(feature), scope, async move |client| {
-                while !client.process.desk.is_closed() {
+                while !client.process.env.is_closed() {
                     client.round += 1;
                     round(client).await;
                 }
@@ -96,7 +96,7 @@ impl Workload for Programs {
         if sim.clock.now() > sim.heal_at + sim.settings.calm_time {
             sim.ext.transactions.close();
         }
-        if !self.has_begun_acceptance && sim.ext.transactions.desk.is_closed() && sim.ext.transactions.are_idle() {
+        if !self.has_begun_acceptance && sim.ext.transactions.env.is_closed() && sim.ext.transactions.are_idle() {
             self.has_begun_acceptance = true;
             let has_lost_state = sim.ext.surviving.is_some() || sim.scheduler.resets() > 0;
             for scope in 0..=self.run.keyspaces.len() {

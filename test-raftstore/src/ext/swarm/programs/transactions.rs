@@ -61,7 +61,7 @@ async fn write_in(process: &mut Process, keys: &[Bytes], mode: Mode) -> Result<B
             txn.rollback().await;
             return Err(error);
         }
-        process.desk.history().of(start_ts).writes.insert(key.clone(), Some(value.clone()));
+        process.env.history().of(start_ts).writes.insert(key.clone(), Some(value.clone()));
     }
     program::commit(process, txn).await.map(|_| value)
 }

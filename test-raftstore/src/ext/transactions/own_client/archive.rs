@@ -52,7 +52,7 @@ struct Archive {
 pub(in crate::ext::transactions) async fn keep_archive(process: Process, port: Port) {
     let versions = BTreeMap::from([(0, Contents::new())]);
     let mut archive = Archive { process, port, live: 0..LIVE_KEYS, retired: BTreeMap::new(), versions };
-    while !archive.process.desk.is_closed() {
+    while !archive.process.env.is_closed() {
         match archive.process.rng.below(10) {
             0..6 => archive.write().await,
             6..8 => archive.flashback().await,
@@ -84,7 +84,7 @@ impl Archive {
             Err(Error::Undetermined(_)) => {
                 let lock = LockInfo { primary_lock, lock_version: start_ts, ..Default::default() };
                 self.port.ask_primary(&lock, 0, u64::MAX, true).await.expect("the operator's port does not die");
-                match self.process.desk.history().of(start_ts).told.first() {
+                match self.process.env.history().of(start_ts).told.first() {
                     Some(Fate::Committed(commit_ts)) => Some(*commit_ts),
                     _ => None,
                 }
@@ -116,7 +116,7 @@ impl Archive {
             Err(_) => found == before || (attempts > 1 && found == after),
         };
         require!(
-            self.process.desk,
+            self.process.env,
             "M-FLASHBACK",
             is_right,
             "a flashback of {} to timestamp {version} returned {}\nbefore: {}\nfound: {}\nexpected: {}",
@@ -129,7 +129,7 @@ impl Archive {
         self.versions.insert(ts, found);
         if let Ok(found) = self.read_at(before_ts).await {
             require!(
-                self.process.desk,
+                self.process.env,
                 "M-FLASHBACK",
                 found == before,
                 "a flashback changed the data at the earlier timestamp {before_ts} from {} to {}",
@@ -151,7 +151,7 @@ impl Archive {
             match result {
                 Some(Ok(commit_ts)) => return (Ok(commit_ts), attempts),
                 Some(Err(Error::Refused(reason))) => {
-                    require!(self.process.desk, "M-FLASHBACK", reason.contains("safe point"), "rejected: {reason}");
+                    require!(self.process.env, "M-FLASHBACK", reason.contains("safe point"), "rejected: {reason}");
                     return (Err(Error::Refused(reason)), attempts);
                 }
                 _ => self.process.restart(),
@@ -163,7 +163,7 @@ impl Archive {
         let now = self.now().await;
         self.retired.insert(self.live.start, now);
         self.live = self.live.start + 1..self.live.end + 1;
-        let safe_point = self.process.desk.gc.safe_point();
+        let safe_point = self.process.env.gc.safe_point();
         let Some((&last, _)) = self.retired.iter().rfind(|(_, retired_at)| **retired_at < safe_point) else { return };
         let range = key(0)..=key(last);
         loop {
@@ -178,7 +178,7 @@ impl Archive {
         self.versions.values_mut().for_each(|contents| contents.retain(|key, _| !range.contains(key)));
         let (_, found) = self.read_now().await;
         require!(
-            self.process.desk,
+            self.process.env,
             "M-DESTROY",
             found == self.at(u64::MAX),
             "deleting the range {} left {}, expected {}",

@@ -19,7 +19,7 @@ pub(super) async fn transfer(process: &mut Process, workload: &Workload) {
         if txn.put(key.clone(), value.clone()).await.is_err() {
             return txn.rollback().await;
         }
-        let mut history = process.desk.history();
+        let mut history = process.env.history();
         let record = history.of(start_ts);
         record.holds.entry(key.clone()).or_insert(start_ts.max(txn.locked_as_of()));
         record.writes.insert(key, Some(value));
@@ -34,7 +34,7 @@ async fn read(process: &Process, txn: &mut Transaction<World>, keys: &[Bytes], l
         true => (txn.lock(keys.to_vec()).await?, txn.locked_as_of()),
         false => (txn.batch_get(keys.to_vec()).await?, start_ts),
     };
-    let mut history = process.desk.history();
+    let mut history = process.env.history();
     let record = history.of(start_ts);
     let values: Values = keys.iter().map(|key| (key.clone(), found.get(key).cloned())).collect();
     for (key, value) in &values {

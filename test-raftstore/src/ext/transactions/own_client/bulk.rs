@@ -33,7 +33,7 @@ pub(in crate::ext::transactions) fn loaded_keys() -> impl Iterator<Item = Bytes>
 
 /// Copies all transactional data again and again, until the run ends.
 pub(in crate::ext::transactions) async fn copy(mut process: Process, workload: Rc<Workload>) {
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         let Ok(ts) = begin(&mut process).await.map(|txn| txn.start_ts()) else { continue };
         let copied = copy_at(&mut process, ts).await;
         process.count("bulk copy", &copied);
@@ -42,10 +42,10 @@ pub(in crate::ext::transactions) async fn copy(mut process: Process, workload: R
             continue;
         };
         let is_ordered = pairs.is_sorted_by(|(one, _), (next, _)| one < next);
-        require!(process.desk, "B-COPY", is_ordered, "a copy at timestamp {ts} repeats keys: {}", pairs.show());
+        require!(process.env, "B-COPY", is_ordered, "a copy at timestamp {ts} repeats keys: {}", pairs.show());
         let found = BTreeMap::from_iter(pairs);
         let reads = workload.keys().iter().map(|key| Read { key: key.clone(), value: found.get(key).cloned(), ts });
-        process.desk.history().of(ts).reads.extend(reads);
+        process.env.history().of(ts).reads.extend(reads);
     }
 }
 
@@ -61,10 +61,10 @@ async fn copy_at(process: &mut Process, ts: u64) -> Result<Vec<Pair>> {
                 Ok(part) => break pairs.extend(part),
                 Err(Error::Refused(reason)) => {
                     let is_held = !reason.contains("GC life time") && !reason.contains("safe point");
-                    require!(process.desk, "B-COPY", is_held, "GC has overtaken the held timestamp {ts}: {reason}");
+                    require!(process.env, "B-COPY", is_held, "GC has overtaken the held timestamp {ts}: {reason}");
                     return Err(Error::Refused(reason));
                 }
-                Err(error) if process.desk.is_closed() => return Err(error),
+                Err(error) if process.env.is_closed() => return Err(error),
                 Err(_) => process.restart(),
             }
         }
@@ -79,7 +79,7 @@ async fn scan(process: &Process, ts: u64, range: KeyRange) -> Result<Vec<Pair>> 
 /// Loads puts and deletes, and reads them back, until the run ends.
 pub(in crate::ext::transactions) async fn load(mut process: Process) {
     let (mut expected, mut round) = (BTreeMap::new(), 0);
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         round += 1;
         let mut writes: Vec<(Bytes, Option<Bytes>)> = Vec::new();
         for key in loaded_keys() {
@@ -100,7 +100,7 @@ pub(in crate::ext::transactions) async fn load(mut process: Process) {
         process.pause(30_000).await;
         let found = BTreeMap::from_iter(read_back(&mut process).await);
         let is_exact = found == expected;
-        require!(process.desk, "B-LOAD", is_exact, "load {round} left {}, expected {}", found.show(), expected.show());
+        require!(process.env, "B-LOAD", is_exact, "load {round} left {}, expected {}", found.show(), expected.show());
     }
 }
 

@@ -24,7 +24,7 @@ use scheduler::state::{MANUAL, Options};
 use storage::MemEngine;
 use storage::ext::gc::SafePoint;
 
-use super::super::desk::Letter;
+use super::super::env::Letter;
 use super::super::finish::in_doubt;
 use super::super::port::Port;
 use super::{Process, World, bulk};
@@ -104,7 +104,7 @@ impl GcWorld {
 
 /// Collects garbage until the run ends. `service` is the name of the workload's service safe point.
 pub(in crate::ext::transactions) async fn collect_garbage(mut process: Process, mut port: Port, service: &'static str) {
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         process.pause(400_000).await;
         let maintenance = Maintenance::new(process.sender.clone());
         let Ok(now) = process.sender.cluster().timestamp().await else { continue };
@@ -126,17 +126,17 @@ pub(in crate::ext::transactions) async fn collect_garbage(mut process: Process, 
 
 /// Moves the workload's service safe point to the oldest timestamp at which a client may still read.
 async fn hold_workload(process: &Process, port: &mut Port, service: &str) -> bool {
-    let desk = &process.desk;
-    let (clients, has_feed) = desk.gc.readers.borrow().clone();
-    let newest: BTreeMap<u64, u64> = desk.history().transactions().map(|txn| (txn.client, txn.start_ts)).collect();
+    let env = &process.env;
+    let (clients, has_feed) = env.gc.readers.borrow().clone();
+    let newest: BTreeMap<u64, u64> = env.history().transactions().map(|txn| (txn.client, txn.start_ts)).collect();
     let starts = clients.iter().map(|client| newest.get(client).copied().unwrap_or(0));
-    let oldest = starts.chain(has_feed.then(|| desk.fed().resolved_ts())).min().unwrap_or(0);
+    let oldest = starts.chain(has_feed.then(|| env.fed().resolved_ts())).min().unwrap_or(0);
     // GC deletes the records that tell these outcomes, so the history has to learn them first.
-    let open: Vec<_> = desk.history().transactions().filter(|txn| txn.start_ts < oldest).filter_map(in_doubt).collect();
+    let open: Vec<_> = env.history().transactions().filter(|txn| txn.start_ts < oldest).filter_map(in_doubt).collect();
     for lock in open {
         port.ask_primary(&lock, 0, u64::MAX, true).await.expect("the collector's port does not die");
     }
-    desk.gc.held.set(oldest.max(desk.gc.held.get()));
+    env.gc.held.set(oldest.max(env.gc.held.get()));
     let held = Maintenance::new(process.sender.clone()).hold(service, oldest, Duration::MAX).await;
     process.count("hold", &held);
     held.is_ok()
@@ -146,9 +146,9 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
     let pause = Duration::from_millis(process.rng.within(0..=2));
     let collected = maintenance.collect_garbage(wanted, pause).await;
     process.count("collect_garbage", &collected);
-    let (safe_point, held) = (process.desk.gc.safe_point(), process.desk.gc.held.get());
+    let (safe_point, held) = (process.env.gc.safe_point(), process.env.gc.held.get());
     require!(
-        process.desk,
+        process.env,
         "G-SAFE-POINT",
         safe_point <= held,
         "the GC safe point {safe_point} has passed the service safe point {held}"
@@ -160,10 +160,10 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
     process.count("locks", &locks);
     let is_in_history = |lock: &&LockInfo| bulk::loaded_keys().all(|key| key != lock.key);
     for lock in locks.iter().flatten().filter(is_in_history).filter(|lock| lock.lock_type() != Op::PessimisticLock) {
-        let told = process.desk.history().of(lock.lock_version).told.first().copied();
+        let told = process.env.history().of(lock.lock_version).told.first().copied();
         let is_lost = matches!(told, Some(Fate::Committed(commit_ts)) if commit_ts <= safe_point);
         require!(
-            process.desk,
+            process.env,
             "G-LOCKS",
             !is_lost,
             "the GC safe point is {safe_point}, but key {} is still locked by the committed transaction {}",

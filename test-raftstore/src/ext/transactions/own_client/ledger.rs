@@ -59,7 +59,7 @@ impl Ledger {
             let number = text.strip_prefix(self.name).and_then(|rest| rest.split(' ').nth(1)?.parse().ok());
             let is_known = self.accounts.contains(&key) || self.counters.iter().any(|counter| counter.key == key);
             require!(
-                process.desk,
+                process.env,
                 "K-APART",
                 is_known && number.is_some(),
                 "a client of keyspace {} read {} = {}",
@@ -94,7 +94,7 @@ impl Ledger {
     fn check_count(&self, process: &Process, counter: &Counter, at_least: i64, found: i64) {
         let (name, key, at_most) = (self.name, counter.key.show(), counter.attempted.get());
         require!(
-            process.desk,
+            process.env,
             "K-KEPT",
             (at_least..=at_most).contains(&found),
             "keyspace {name}: the counter {key} is {found}, but {at_least} commits were acknowledged and {at_most} tried"
@@ -109,7 +109,7 @@ impl Ledger {
         let found = self.numbers(process, pairs.clone());
         let total: i64 = self.accounts.iter().filter_map(|account| found.get(account)).sum();
         require!(
-            process.desk,
+            process.env,
             "K-KEPT",
             total == 0,
             "keyspace {}: the accounts total {total}: {}",
@@ -133,7 +133,7 @@ async fn scan_all(snapshot: &Snapshot<World>, reverse: bool) -> Result<Vec<Pair>
 
 /// Runs transactions until the run ends, and then reads everything.
 pub(super) async fn write(mut process: Process, ledger: Rc<Ledger>, writer: usize) {
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         let death = process.draw_death();
         let work = async {
             let (call, result) = match process.rng.chance(800) {
@@ -156,7 +156,7 @@ pub(super) async fn write(mut process: Process, ledger: Rc<Ledger>, writer: usiz
 
 /// Until the run ends: holds a snapshot, collects garbage as far as that allows, and reads the snapshot again.
 pub(super) async fn collect_garbage(mut process: Process, ledger: Rc<Ledger>) {
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         let round = collect_under_hold(&mut process, &ledger).await;
         process.count("keyspace collect_garbage", &round);
         if round.is_err() {
@@ -174,7 +174,7 @@ async fn collect_under_hold(process: &mut Process, ledger: &Ledger) -> Result<()
     let now = process.transactions().snapshot().await?.ts();
     let safe_point = maintenance.collect_garbage(now, Duration::ZERO).await?.safe_point;
     if safe_point > 0 {
-        process.desk.count_call("keyspace sweep", "ok");
+        process.env.count_call("keyspace sweep", "ok");
         sweep(process, safe_point).await;
     }
     let after = scan_all(&process.transactions().snapshot_at(ts), process.rng.chance(500)).await;
@@ -183,7 +183,7 @@ async fn collect_under_hold(process: &mut Process, ledger: &Ledger) -> Result<()
         Err(error) => !matches!(error, Error::Refused(_)),
     };
     require!(
-        process.desk,
+        process.env,
         "K-HOLD",
         is_kept && safe_point <= ts,
         "keyspace {} holds timestamp {ts}, and its safe point is {safe_point}\nbefore GC: {}\nafter GC: {}",

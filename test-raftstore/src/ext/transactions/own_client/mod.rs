@@ -17,8 +17,8 @@
 
 /// Fails the run with the invariant `$rule` unless the condition holds.
 macro_rules! require {
-    ($desk:expr, $rule:literal, $holds:expr, $($message:tt)+) => {
-        $desk.require($rule, $holds, || format!($($message)+))
+    ($env:expr, $rule:literal, $holds:expr, $($message:tt)+) => {
+        $env.require($rule, $holds, || format!($($message)+))
     };
 }
 
@@ -50,7 +50,7 @@ use super::workload::Workload;
 /// Runs transactions until the run ends.
 pub(super) async fn use_transactions(mut process: Process, workload: Rc<Workload>) {
     let program_permille = *process.rng.pick(&[0, 500, 1000]).unwrap_or(&0);
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         let death = process.draw_death();
         let work = async {
             match process.rng.chance(program_permille) {

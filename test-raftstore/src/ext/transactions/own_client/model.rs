@@ -75,7 +75,7 @@ impl<'a> Model<'a> {
         for _ in 0..self.process.rng.within(1..=7) {
             let cancellation = self.process.draw_deadline(120, CANCEL_WITHIN);
             if cancellation.cuts_short(self.make_call(txn)).await.is_none() {
-                self.process.desk.count_call("any", "cancelled");
+                self.process.env.count_call("any", "cancelled");
             }
             if self.is_strict && !self.has_read {
                 self.read_ts = txn.read_ts();
@@ -83,7 +83,7 @@ impl<'a> Model<'a> {
             let is_held = |key: &Bytes| self.written.contains_key(key) || self.locked.contains_key(key);
             let stray = txn.primary().filter(|key| !is_held(key) && !self.inherited.contains(key));
             require!(
-                self.process.desk,
+                self.process.env,
                 "C-OWN",
                 stray.is_none(),
                 "the primary key {} is neither written nor locked",
@@ -103,7 +103,7 @@ impl<'a> Model<'a> {
 
     /// Adds what a successful commit implies to the history.
     pub(super) fn record_commit(&mut self) {
-        self.process.desk.history().of(self.start_ts).reads.append(&mut self.implied_reads);
+        self.process.env.history().of(self.start_ts).reads.append(&mut self.implied_reads);
         if self.is_strict {
             self.record_locked_values();
         }
@@ -134,7 +134,7 @@ impl<'a> Model<'a> {
             8..14 => {
                 let Some(found) = self.counted("batch_get", txn.batch_get(some.clone()).await) else { return };
                 require!(
-                    self.process.desk,
+                    self.process.env,
                     "C-OWN",
                     found.keys().all(|key| some.contains(key)),
                     "a batch get of {} returned other keys: {:?}",
@@ -150,7 +150,7 @@ impl<'a> Model<'a> {
                     true => self.counted("scan_backwards", txn.scan_backwards(range.clone()).try_collect().await),
                 };
                 let values = pairs
-                    .map(|pairs| scanned(&self.process.desk, pairs, self.keys, &range, reverse))
+                    .map(|pairs| scanned(&self.process.env, pairs, self.keys, &range, reverse))
                     .unwrap_or_default();
                 values.into_iter().for_each(|(key, value)| self.saw(&key, value));
             }
@@ -176,7 +176,7 @@ impl<'a> Model<'a> {
         let (value, own) = (self.draw_value(), self.written.get(&key).cloned());
         let inserted = txn.insert(key.clone(), value.clone()).await;
         require!(
-            self.process.desk,
+            self.process.env,
             "C-INSERT",
             matches!(inserted, Err(Error::Exists { .. })) == matches!(own, Some(Some(_))),
             "an insert of key {} returned {}; the transaction's own value for it: {}",
@@ -201,7 +201,7 @@ impl<'a> Model<'a> {
             let value = found.get(&key).cloned();
             if let Some(promised) = self.written.get(&key).or(self.locked.get(&key)) {
                 require!(
-                    self.process.desk,
+                    self.process.env,
                     "C-OWN",
                     value == *promised,
                     "the transaction holds key {}, but read {} instead of {}",
@@ -230,7 +230,7 @@ impl<'a> Model<'a> {
         if let Some(keys) = self.counted("scan_keys", snapshot.scan_keys(range.clone()).try_collect::<Vec<_>>().await) {
             let expected: Vec<Bytes> = pairs.iter().map(|(key, _)| key.clone()).collect();
             require!(
-                self.process.desk,
+                self.process.env,
                 "C-SCAN",
                 keys == expected,
                 "in one snapshot, a key-only scan returned {} and a full scan {}",
@@ -238,7 +238,7 @@ impl<'a> Model<'a> {
                 expected.show()
             );
         }
-        for (key, value) in scanned(&self.process.desk, pairs, self.keys, &range, false) {
+        for (key, value) in scanned(&self.process.env, pairs, self.keys, &range, false) {
             self.record_read(&key, value, snapshot.ts());
         }
     }
@@ -248,7 +248,7 @@ impl<'a> Model<'a> {
             Ok(commit_ts) => commit_ts - 1,
             Err(Error::Exists { key }) => {
                 require!(
-                    self.process.desk,
+                    self.process.env,
                     "C-INSERT",
                     self.must_be_new.contains(key),
                     "the commit failed with Exists for key {}, which the transaction did not insert",
@@ -258,7 +258,7 @@ impl<'a> Model<'a> {
                 let found = self.process.transactions().snapshot_at(self.start_ts).get(key.clone()).await;
                 let is_absent = !is_pessimistic && matches!(found, Ok(None));
                 return require!(
-                    self.process.desk,
+                    self.process.env,
                     "C-INSERT",
                     !is_absent,
                     "the commit failed with Exists for key {}, which has no value",
@@ -282,7 +282,7 @@ impl<'a> Model<'a> {
         match self.written.get(key) {
             Some(own) => {
                 require!(
-                    self.process.desk,
+                    self.process.env,
                     "C-OWN",
                     value == *own,
                     "key {}: the transaction read {} instead of its own write, {}",
@@ -300,13 +300,13 @@ impl<'a> Model<'a> {
     }
 
     fn record_read(&self, key: &Bytes, value: Option<Bytes>, ts: u64) {
-        self.process.desk.history().of(self.start_ts).reads.push(Read { key: key.clone(), value, ts });
+        self.process.env.history().of(self.start_ts).reads.push(Read { key: key.clone(), value, ts });
     }
 
     /// Notes that no other transaction may write a key from now on. Returns since when.
     fn hold(&self, txn: &Transaction<World>, key: &Bytes) -> u64 {
         let since = if txn.mode().is_pessimistic { txn.locked_as_of() } else { self.start_ts };
-        *self.process.desk.history().of(self.start_ts).holds.entry(key.clone()).or_insert(since)
+        *self.process.env.history().of(self.start_ts).holds.entry(key.clone()).or_insert(since)
     }
 
     fn wrote(&mut self, txn: &Transaction<World>, key: Bytes, value: Option<Bytes>) {
@@ -316,7 +316,7 @@ impl<'a> Model<'a> {
         {
             self.implied_reads.push(Read { key: key.clone(), value, ts });
         }
-        let mut history = self.process.desk.history();
+        let mut history = self.process.env.history();
         let writes = &mut history.of(self.start_ts).writes;
         // A key that is inserted and deleted again gets no version.
         match value.is_none() && self.must_be_new.contains(&key) {

@@ -15,9 +15,9 @@ use crate::show::Show;
 
 /// Makes calls until the run ends.
 pub(super) async fn probe(mut process: Process) {
-    while !process.desk.is_closed() {
+    while !process.env.is_closed() {
         process.pause(100_000).await;
-        let Some(id) = process.rng.pick(&process.desk.tenants.ids()).copied() else { continue };
+        let Some(id) = process.rng.pick(&process.env.tenants.ids()).copied() else { continue };
         let Some(key) = process.rng.pick(&session_keys()).cloned() else { continue };
         let (call, found) = match process.rng.chance(500) {
             true => ("outsider raw", raw_call(&mut process, id, &key).await),
@@ -25,7 +25,7 @@ pub(super) async fn probe(mut process: Process) {
         };
         process.count(call, &found);
         let found = found.unwrap_or_default();
-        require!(process.desk, "K-APART", found.is_empty(), "API V1 read or wrote in keyspace {id}: {}", found.show());
+        require!(process.env, "K-APART", found.is_empty(), "API V1 read or wrote in keyspace {id}: {}", found.show());
     }
 }
 

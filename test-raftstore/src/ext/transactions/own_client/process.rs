@@ -10,7 +10,7 @@ use std::time::Duration;
 use client_core::{Cluster, Error, Replica, Sender, TxnClient};
 use futures_util::future::{Either, select};
 
-use super::super::desk::Desk;
+use super::super::env::ClientEnv;
 use super::World;
 use crate::rng::SeededRng;
 use crate::sim::world::SimScheduler;
@@ -27,7 +27,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Process {
     pub(crate) client: u64,
     pub(crate) rng: SeededRng,
-    pub(crate) desk: Rc<Desk>,
+    pub(crate) env: Rc<ClientEnv>,
     pub(crate) death_permille: u32,
     pub(crate) sender: Sender<World>,
     replica: Replica,
@@ -51,17 +51,17 @@ impl Process {
     pub(crate) fn new(
         client: u64,
         mut rng: SeededRng,
-        (desk, scheduler, clock): (&Rc<Desk>, &Arc<SimScheduler>, &Arc<AtomicU64>),
+        (env, scheduler, clock): (&Rc<ClientEnv>, &Arc<SimScheduler>, &Arc<AtomicU64>),
         death_permille: u32,
     ) -> Self {
-        let world = World::new(client, desk, scheduler, clock, rng.within(0..=u64::MAX - 1));
+        let world = World::new(client, env, scheduler, clock, rng.within(0..=u64::MAX - 1));
         let (sender, replica) = connect(world, &mut rng);
-        Self { client, rng, desk: desk.clone(), death_permille, sender, replica }
+        Self { client, rng, env: env.clone(), death_permille, sender, replica }
     }
 
     /// Kills the process and starts it again, with an empty region cache and other settings, in the same keyspace.
     pub(crate) fn restart(&mut self) {
-        self.desk.counters().died += 1;
+        self.env.counters().died += 1;
         let world = self.sender.cluster().restart();
         let (sender, replica) = connect(world, &mut self.rng);
         (self.sender, self.replica) = (sender.in_keyspace(self.sender.keyspace()), replica);
@@ -76,7 +76,7 @@ impl Process {
     /// Another handle on the same running process.
     pub(crate) fn fork(&mut self) -> Self {
         let rng = SeededRng::stream(self.rng.within(0..=u64::MAX - 1), "fork");
-        Self { rng, desk: self.desk.clone(), sender: self.sender.clone(), ..*self }
+        Self { rng, env: self.env.clone(), sender: self.sender.clone(), ..*self }
     }
 
     pub(crate) fn transactions(&self) -> TxnClient<World> {
@@ -116,7 +116,7 @@ impl Process {
             Err(Error::Exists { .. }) => "exists",
             Err(Error::RolledBack { .. }) => "rolled back",
         };
-        self.desk.count_call(call, outcome);
+        self.env.count_call(call, outcome);
     }
 }
 

@@ -12,7 +12,7 @@ use client_core::{Error, Pair, Transaction};
 use futures_util::future::join_all;
 use send_wrapper::SendWrapper;
 
-use super::super::desk::Desk;
+use super::super::env::ClientEnv;
 use super::super::reads::Values;
 use super::model::Model;
 use super::{Process, World};
@@ -38,9 +38,9 @@ async fn record_begin(
     process: &Process,
     begin: impl Future<Output = Result<Transaction<World>, Error>>,
 ) -> Result<Transaction<World>, Error> {
-    let began = process.desk.history().stamp();
+    let began = process.env.history().stamp();
     let txn = begin.await?;
-    process.desk.history().begin(Record {
+    process.env.history().begin(Record {
         client: process.client,
         start_ts: txn.start_ts(),
         began,
@@ -52,10 +52,10 @@ async fn record_begin(
 /// Commits a transaction, and notes in the history what the client was told.
 pub(crate) async fn commit(process: &Process, txn: Transaction<World>) -> Result<u64, Error> {
     let start_ts = txn.start_ts();
-    process.desk.history().of(start_ts).primary = txn.primary();
+    process.env.history().of(start_ts).primary = txn.primary();
     let committed = txn.commit().await;
     process.count("commit", &committed);
-    let mut history = process.desk.history();
+    let mut history = process.env.history();
     match &committed {
         Ok(commit_ts) => {
             history.tell(start_ts, Fate::Committed(*commit_ts));
@@ -64,14 +64,14 @@ pub(crate) async fn commit(process: &Process, txn: Transaction<World>) -> Result
         }
         // The auditor asks for its outcome.
         Err(Error::Undetermined(_)) => {}
-        Err(_) => record_failure(&process.desk, &mut history, start_ts),
+        Err(_) => record_failure(&process.env, &mut history, start_ts),
     }
     committed
 }
 
-fn record_failure(desk: &Desk, history: &mut History, start_ts: u64) {
+fn record_failure(env: &ClientEnv, history: &mut History, start_ts: u64) {
     history.of(start_ts).told.insert(Fate::RolledBack);
-    desk.failed.borrow_mut().insert(start_ts);
+    env.failed.borrow_mut().insert(start_ts);
 }
 
 /// Whether the process uses transactions as `client::Database` does.
@@ -104,9 +104,9 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
             model.check_inserts(&committed, is_pessimistic).await;
         }
         85..99 => {
-            model.process.desk.history().tell(txn.start_ts(), Fate::RolledBack);
+            model.process.env.history().tell(txn.start_ts(), Fate::RolledBack);
             txn.rollback().await;
-            model.process.desk.count_call("rollback", "ok");
+            model.process.env.count_call("rollback", "ok");
         }
         _ => drop(txn),
     }
@@ -137,16 +137,16 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
         let done = run_strict(process, keys, calls, mode).await;
         return process.count("strict transact", &done);
     }
-    let (client, desk) = (process.transactions(), process.desk.clone());
-    let (began, last) = (desk.history().stamp(), std::cell::Cell::new(None));
+    let (client, env) = (process.transactions(), process.env.clone());
+    let (began, last) = (env.history().stamp(), std::cell::Cell::new(None));
     let implied_reads = std::rc::Rc::new(std::cell::Cell::new(Vec::new()));
     // The work of `transact` may borrow only the transaction, so it gets a handle of its own.
     let mut prepare = |txn: &Transaction<World>| {
         let start_ts = txn.start_ts();
         if let Some(previous) = last.replace(Some(start_ts)) {
-            record_failure(&desk, &mut desk.history(), previous);
+            record_failure(&env, &mut env.history(), previous);
         }
-        desk.history().begin(Record { client: process.client, start_ts, began, ..Record::default() });
+        env.history().begin(Record { client: process.client, start_ts, began, ..Record::default() });
         (process.fork(), keys.to_vec(), implied_reads.clone())
     };
     let done = client
@@ -160,14 +160,14 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
                     Calls::ReadAndWrite => model.read_and_write(txn).await?,
                 }
                 implied_reads.set(model.take_implied_reads());
-                process.desk.history().of(start_ts).primary = txn.primary();
+                process.env.history().of(start_ts).primary = txn.primary();
                 Ok(())
             }))
         })
         .await;
     process.count("transact", &done);
     let Some(start_ts) = last.get() else { return };
-    let mut history = desk.history();
+    let mut history = env.history();
     match done {
         // `transact` returns no commit timestamp. The auditor finds it, and must not find a rollback.
         Ok(()) => {
@@ -176,17 +176,17 @@ async fn run_retried(process: &mut Process, keys: &[Bytes], calls: Calls) {
             history.of(start_ts).reads.extend(implied_reads.take());
         }
         Err(Error::Undetermined(_)) => {}
-        Err(_) => record_failure(&process.desk, &mut history, start_ts),
+        Err(_) => record_failure(&process.env, &mut history, start_ts),
     }
 }
 
 /// The loop of `Database::transact`. The work ignores failed calls, and sometimes ends with an error of its own.
 async fn run_strict(process: &mut Process, keys: &[Bytes], calls: Calls, mode: Mode) -> Result<(), Error> {
-    let (mut attempts, desk) = (Attempts::new(process.transactions(), mode), process.desk.clone());
+    let (mut attempts, env) = (Attempts::new(process.transactions(), mode), process.env.clone());
     loop {
         let mut txn = record_begin(process, attempts.begin_strict()).await?;
         if txn.primary().is_some() {
-            desk.count_call("strict retry", "holds the previous locks");
+            env.count_call("strict retry", "holds the previous locks");
         }
         let (start_ts, aborts) = (txn.start_ts(), process.rng.chance(200));
         let mut model = Model::new(process, keys, &txn, true);
@@ -197,22 +197,22 @@ async fn run_strict(process: &mut Process, keys: &[Bytes], calls: Calls, mode: M
             }
             Calls::ReadAndWrite => model.read_and_write(&mut txn).await.err(),
         };
-        desk.history().of(start_ts).primary = txn.primary();
+        env.history().of(start_ts).primary = txn.primary();
         let has_failed = failure.is_some();
         let stands = attempts.finish_strict(txn, !aborts, failure).await;
         match stands {
             Ok(true) if !aborts => {
-                let now = desk.history().stamp();
-                desk.history().of(start_ts).acknowledged = Some(now);
+                let now = env.history().stamp();
+                env.history().of(start_ts).acknowledged = Some(now);
                 model.record_commit();
             }
             Ok(true) if !has_failed => {
-                record_failure(&desk, &mut desk.history(), start_ts);
+                record_failure(&env, &mut env.history(), start_ts);
                 model.record_locked_values();
-                desk.count_call("strict abort", "ok");
+                env.count_call("strict abort", "ok");
             }
             Err(Error::Undetermined(_)) => {}
-            _ => record_failure(&desk, &mut desk.history(), start_ts),
+            _ => record_failure(&env, &mut env.history(), start_ts),
         }
         if stands? {
             return Ok(());
@@ -231,7 +231,7 @@ pub(super) fn draw_range(rng: &mut SeededRng, keys: &[Bytes]) -> (Bound<Bytes>, 
 
 /// What a complete scan says about each of `keys` in its range.
 pub(super) fn scanned(
-    desk: &Desk,
+    env: &ClientEnv,
     mut pairs: Vec<Pair>,
     keys: &[Bytes],
     range: &(Bound<Bytes>, Bound<Bytes>),
@@ -243,7 +243,7 @@ pub(super) fn scanned(
     let is_valid = pairs.is_sorted_by(|one, next| one.0 < next.0)
         && pairs.iter().all(|(key, _)| range.contains(key) && keys.contains(key));
     let scan = if reverse { "reverse scan (shown in reverse)" } else { "scan" };
-    require!(desk, "C-SCAN", is_valid, "a {scan} of {} returned {}", interval(range), pairs.show());
+    require!(env, "C-SCAN", is_valid, "a {scan} of {} returned {}", interval(range), pairs.show());
     let found: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
     keys.iter().filter(|key| range.contains(*key)).map(|key| (key.clone(), found.get(key).cloned())).collect()
 }

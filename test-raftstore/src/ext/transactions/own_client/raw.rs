@@ -56,7 +56,7 @@ pub(crate) async fn use_and_read_back(mut process: Process, keys: Vec<Bytes>) {
         |number| Program { process: process.fork(), number, keys: &keys, history: &history, values_written: 0 };
     join_all((1..=count).map(program).map(Program::run)).await;
     let verdict = linearizability::check(&history.borrow());
-    require!(process.desk, "LINEARIZABLE", verdict.is_linearizable(), "raw calls of the own client: {verdict}");
+    require!(process.env, "LINEARIZABLE", verdict.is_linearizable(), "raw calls of the own client: {verdict}");
 }
 
 /// Whether the key of `read` can have had a value meanwhile: some put was not followed by a delete before it.
@@ -78,7 +78,7 @@ impl Program<'_> {
     async fn run(mut self) {
         // Frequent restarts leave many sessions behind.
         let restart_permille = *self.process.rng.pick(&[20, 20, 300]).unwrap_or(&0);
-        while !self.process.desk.is_closed() {
+        while !self.process.env.is_closed() {
             self.make_call().await;
             self.process.pause(40_000).await;
             if self.process.rng.chance(restart_permille) {
@@ -113,7 +113,7 @@ impl Program<'_> {
                     2 => self.counted("raw scan", raw.scan(range.clone()).try_collect().await),
                     _ => self.counted("raw scan_backwards", raw.scan_backwards(range.clone()).try_collect().await),
                 };
-                let values = pairs.map(|pairs| scanned(&self.process.desk, pairs, self.keys, &range, choice == 3));
+                let values = pairs.map(|pairs| scanned(&self.process.env, pairs, self.keys, &range, choice == 3));
                 let values = BTreeMap::from_iter(values.unwrap_or_default());
                 self.end_reads(reads, |key| values.get(key).cloned());
             }
@@ -139,7 +139,7 @@ impl Program<'_> {
         let found = self.counted("raw batch_get", raw.batch_get(keys).await);
         if let Some(found) = &found {
             let is_sorted = found.is_sorted_by(|one, next| one.0 < next.0);
-            require!(self.process.desk, "C-SCAN", is_sorted, "a batch get returned {}", found.show());
+            require!(self.process.env, "C-SCAN", is_sorted, "a batch get returned {}", found.show());
         }
         let found = found.map(BTreeMap::from_iter);
         self.end_reads(reads, |key| found.as_ref().map(|found| found.get(key).cloned()));
@@ -151,11 +151,11 @@ impl Program<'_> {
         let (raw, reads) = (RawClient::new(self.process.sender.clone()), self.begin_reads(inside));
         let listed = raw.scan_keys(range.clone()).map_ok(|key| (key, Bytes::new())).try_collect().await;
         let listed = self.counted("raw scan_keys", listed);
-        let found = listed.map(|pairs| scanned(&self.process.desk, pairs, self.keys, &range, false));
+        let found = listed.map(|pairs| scanned(&self.process.env, pairs, self.keys, &range, false));
         let found = BTreeMap::from_iter(found.unwrap_or_default());
         for (key, read) in reads.iter().filter(|(key, _)| matches!(found.get(key), Some(Some(_)))) {
             let is_possible = may_be_present(&self.history.borrow(), *read);
-            require!(self.process.desk, "LINEARIZABLE", is_possible, "a scan listed the absent key {}", key.show());
+            require!(self.process.env, "LINEARIZABLE", is_possible, "a scan listed the absent key {}", key.show());
         }
         self.end_reads(reads, |key| found.get(key).cloned().filter(Option::is_none));
     }
@@ -233,7 +233,7 @@ impl Program<'_> {
 
     /// Where the program is alone in a keyspace, its ranges may be unbounded.
     fn draw_range(&mut self) -> (Bound<Bytes>, Bound<Bytes>) {
-        let is_alone = self.process.sender.keyspace().is_some() && !self.process.desk.is_combined;
+        let is_alone = self.process.sender.keyspace().is_some() && !self.process.env.is_combined;
         let rng = &mut self.process.rng;
         let bounds: [Bound<Bytes>; 2] = draw_range(rng, self.keys).into();
         bounds.map(|bound| if is_alone && rng.chance(300) { Bound::Unbounded } else { bound }).into()

@@ -116,17 +116,17 @@ fn inside<F: Future<Output = ()>>(
     program: impl FnOnce(Process) -> F + 'static,
 ) -> Program {
     Box::pin(async move {
-        while !process.desk.is_closed() {
-            let known = process.desk.tenants.ids.borrow().get(name).copied();
+        while !process.env.is_closed() {
+            let known = process.env.tenants.ids.borrow().get(name).copied();
             if known.is_some() {
                 process.sender = process.sender.in_keyspace(known);
                 return program(process).await;
             }
             if let Some(id) = process.sender.cluster().create_keyspace(name) {
-                let is_new = !process.desk.tenants.ids().contains(&id);
-                require!(process.desk, "K-APART", is_new, "keyspace {name} got the id {id} of another keyspace");
-                process.desk.tenants.ids.borrow_mut().insert(name, id);
-                process.desk.gc.add_keyspace(name, id, has_own_gc);
+                let is_new = !process.env.tenants.ids().contains(&id);
+                require!(process.env, "K-APART", is_new, "keyspace {name} got the id {id} of another keyspace");
+                process.env.tenants.ids.borrow_mut().insert(name, id);
+                process.env.gc.add_keyspace(name, id, has_own_gc);
             }
             process.pause(100_000).await;
         }

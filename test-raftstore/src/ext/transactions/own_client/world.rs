@@ -29,7 +29,7 @@ use storage::ext::{RegionCommand, keyspace};
 use storage::raw::Unlimited;
 use storage::txn::command::AnyCommand;
 
-use super::super::desk::{Desk, Letter, Reply, Service, Wish};
+use super::super::env::{ClientEnv, Effect, Letter, Reply, Service};
 use super::raw_store;
 use crate::sim::world::SimScheduler;
 
@@ -38,7 +38,7 @@ const CALLER: GcCaller = GcCaller::Maintenance;
 /// The simulation as a client sees it. All of it stays on one thread, whatever the client's code asks for.
 pub(crate) struct World {
     client: u64,
-    desk: SendWrapper<Rc<Desk>>,
+    env: SendWrapper<Rc<ClientEnv>>,
     scheduler: Arc<SimScheduler>,
     /// Virtual microseconds.
     clock: Arc<AtomicU64>,
@@ -58,18 +58,18 @@ impl World {
     /// What `client` sees of it.
     pub(crate) fn new(
         client: u64,
-        desk: &Rc<Desk>,
+        env: &Rc<ClientEnv>,
         scheduler: &Arc<SimScheduler>,
         clock: &Arc<AtomicU64>,
         random: u64,
     ) -> Self {
         let clock_speed = if random.is_multiple_of(2) { 1 } else { 10_000 };
-        let has_short_locks = AtomicBool::new(desk.is_combined && !random.is_multiple_of(17));
-        let (desk, random) = (SendWrapper::new(desk.clone()), AtomicU64::new(random));
+        let has_short_locks = AtomicBool::new(env.is_combined && !random.is_multiple_of(17));
+        let (env, random) = (SendWrapper::new(env.clone()), AtomicU64::new(random));
         let (is_dead, in_flight) = Default::default();
         Self {
             client,
-            desk,
+            env,
             scheduler: scheduler.clone(),
             clock: clock.clone(),
             clock_speed,
@@ -83,7 +83,7 @@ impl World {
     /// Kills the process, and returns the world of its next life.
     pub(super) fn restart(&self) -> Self {
         self.is_dead.store(true, Ordering::Relaxed);
-        Self::new(self.client, &self.desk, &self.scheduler, &self.clock, self.random())
+        Self::new(self.client, &self.env, &self.scheduler, &self.clock, self.random())
     }
 
     /// Whether a copy of a request is still in the network, or a store works on one.
@@ -98,13 +98,13 @@ impl World {
     /// A timestamp for a program's own use, which cannot be lost.
     pub(crate) async fn sure_timestamp(&self) -> u64 {
         let (reply, answer) = oneshot::channel();
-        self.desk.wish(Wish::Timestamp(reply));
+        self.env.request(Effect::Timestamp(reply));
         waits(answer).await.expect("invariant: the simulated timestamp oracle responds")
     }
 
     /// A message travels to or from the scheduler.
     async fn cross_link(&self) -> Result<(), Unreachable> {
-        match self.desk.has_delays.get().then(|| self.random() % 200) {
+        match self.env.has_delays.get().then(|| self.random() % 200) {
             Some(0 | 1) => return Err(lost()),
             Some(2) => self.sleep(Duration::from_micros(self.random() % 1_000_000)).await,
             _ => {}
@@ -130,7 +130,7 @@ impl World {
     ) -> impl Future<Output = Option<Reply>> + 'static {
         let (reply, answer) = oneshot::channel::<Reply>();
         letter.token = Some(self.in_flight.clone());
-        self.desk.wish(Wish::Send { client: self.client, store, letter, reply });
+        self.env.request(Effect::Send { client: self.client, store, letter, reply });
         async move { answer.await.ok() }
     }
 
@@ -153,7 +153,7 @@ impl World {
     fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing, id: Option<WriteId>) -> Pending {
         let (region, request) = (ctx.region_id, Cell::new(Some((ctx, request))));
         // Without an expiry job, the clock stands still.
-        let clock = self.desk.is_combined.then(|| self.clock.clone());
+        let clock = self.env.is_combined.then(|| self.clock.clone());
         let serve = move |service: Service| {
             let now = clock.as_ref().map_or(1, |micros| micros.load(Ordering::Relaxed) / 1_000_000);
             let request = request.take();
@@ -287,7 +287,7 @@ impl Cluster for World {
 
     async fn sleep(&self, time: Duration) {
         let (done, waiting) = oneshot::channel();
-        self.desk.wish(Wish::Pause(time.as_micros() as u64, done));
+        self.env.request(Effect::Pause(time.as_micros() as u64, done));
         // The world does not forget anybody who waits.
         let _ = waits(waiting).await;
     }
@@ -302,7 +302,7 @@ impl Cluster for World {
             true => Poll::Ready(()),
             false => work.as_mut().poll(context),
         });
-        self.desk.wish(Wish::Spawn(self.client, Box::pin(mortal)));
+        self.env.request(Effect::Spawn(self.client, Box::pin(mortal)));
     }
 
     fn random(&self) -> u64 {
@@ -322,9 +322,9 @@ impl World {
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
         self.cross_link().await?;
         let now_ms = self.now().as_millis() as u64;
-        let response = match self.desk.is_combined {
+        let response = match self.env.is_combined {
             true => self.scheduler.call(|scheduler| request(scheduler, now_ms)).ok_or_else(lost)?,
-            false => request(&mut self.desk.gc.scheduler(), now_ms),
+            false => request(&mut self.env.gc.scheduler(), now_ms),
         };
         let response = response.map_err(|error| Unreachable { is_final: true, ..Unreachable::unsent(error) })?;
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
@@ -334,7 +334,7 @@ impl World {
 
 impl SafePoints for World {
     async fn gc_state(&self) -> Result<pdpb::GcState, Unreachable> {
-        if self.desk.is_combined {
+        if self.env.is_combined {
             return self.at_scheduler(|scheduler, now_ms| scheduler.gc_state_in(None, CALLER, now_ms)).await;
         }
         let state = self.at_scheduler(|scheduler, now_ms| Ok(scheduler.gc_state(now_ms))).await?;

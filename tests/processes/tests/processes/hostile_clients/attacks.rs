@@ -29,7 +29,7 @@ const LARGE_STREAMS: usize = 32;
 /// Requests that are small, on one connection.
 const SMALL_STREAMS: usize = 200;
 /// Connections of one client that shows no certificate.
-const STRANGERS: usize = 30;
+const UNTRUSTED_CLIENTS: usize = 30;
 /// A window of HTTP/2 as small as it may be by default: what does not fit stays in the store.
 const WINDOW: u32 = 65_535;
 const FRAME: usize = 16 << 10;
@@ -128,7 +128,7 @@ async fn half_handshakes(target: &Target, sent: &AtomicU64) {
         }
         let _ended = stream.readable().await;
     };
-    join_all((0..STRANGERS).map(hold)).await;
+    join_all((0..UNTRUSTED_CLIENTS).map(hold)).await;
 }
 
 async fn requests(target: &Target, attack: Attack, sent: &Arc<AtomicU64>) {

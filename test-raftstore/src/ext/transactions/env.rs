@@ -1,4 +1,4 @@
-//! What clients and commands want from the world around them. They leave it here; the driver carries it out after each turn.
+//! The environment of clients and commands. They queue effects here, which the driver carries out after each turn.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell, RefMut};
@@ -102,8 +102,8 @@ impl Letter {
     }
 }
 
-/// One thing that is wanted.
-pub enum Wish {
+/// An effect that a client or a command requests.
+pub enum Effect {
     /// A client sends a command to a store.
     Send {
         /// The client.
@@ -132,35 +132,35 @@ pub enum Wish {
     Log(String),
 }
 
-/// Where the commands of stores leave their wishes. They go from thread to thread in production, so these have to be `Send`.
+/// Where the commands of stores queue their effects. Commands move between threads in production, so this is `Send`.
 #[derive(Clone, Default)]
-pub struct StoreDesk(Arc<Mutex<StoreWishes>>);
+pub struct StoreEnv(Arc<Mutex<StoreEffects>>);
 
 /// Who wants a timestamp, and who wants to sleep for how many milliseconds.
 #[derive(Default)]
-struct StoreWishes {
+struct StoreEffects {
     timestamps: Vec<oneshot::Sender<u64>>,
     sleeps: Vec<(u64, oneshot::Sender<()>)>,
 }
 
-impl StoreDesk {
-    fn wishes(&self) -> MutexGuard<'_, StoreWishes> {
+impl StoreEnv {
+    fn effects(&self) -> MutexGuard<'_, StoreEffects> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Timestamps for StoreDesk {
+impl Timestamps for StoreEnv {
     fn take(&self) -> Pin<Box<dyn Future<Output = storage::Result<u64>> + Send + '_>> {
         let (reply, answer) = oneshot::channel();
-        self.wishes().timestamps.push(reply);
+        self.effects().timestamps.push(reply);
         Box::pin(async { answer.await.map_err(|_| storage::Error::Stopped) })
     }
 }
 
-impl Timer for StoreDesk {
+impl Timer for StoreEnv {
     fn sleep(&self, millis: u64) -> Sleep {
         let (done, waiting) = oneshot::channel();
-        self.wishes().sleeps.push((millis, done));
+        self.effects().sleeps.push((millis, done));
         Box::pin(async {
             let _ = waiting.await;
         })
@@ -184,7 +184,7 @@ pub struct TransactionCounters {
     pub passed: u64,
     /// Locks that somebody else removed.
     pub resolved: u64,
-    /// Signs of life.
+    /// Heartbeats of transactions.
     pub heartbeats: u64,
     /// Readers that saw the outcome of a write skew.
     pub skewed: u64,
@@ -228,10 +228,10 @@ pub type CallCounts = BTreeMap<(&'static str, &'static str), u64>;
 
 /// What the clients of a run share with the driver.
 #[derive(Default)]
-pub struct Desk {
-    wishes: RefCell<Vec<Wish>>,
+pub struct ClientEnv {
+    effects: RefCell<Vec<Effect>>,
     /// The part of the stores.
-    pub stores: StoreDesk,
+    pub stores: StoreEnv,
     history: RefCell<History>,
     counters: RefCell<TransactionCounters>,
     fed: RefCell<Fed>,
@@ -254,30 +254,30 @@ pub struct Desk {
     pub(crate) is_combined: bool,
 }
 
-impl Desk {
+impl ClientEnv {
     pub(super) fn for_combined() -> Self {
         Self { is_combined: true, ..Self::default() }
     }
 
     /// Adds a line to the trace.
     pub(crate) fn log(&self, line: String) {
-        self.wish(Wish::Log(line));
+        self.request(Effect::Log(line));
     }
 
-    /// Leaves a wish.
-    pub fn wish(&self, wish: Wish) {
-        if let Wish::Send { client, letter, .. } = &wish {
+    /// Queues an effect.
+    pub fn request(&self, effect: Effect) {
+        if let Effect::Send { client, letter, .. } = &effect {
             self.last_sent.borrow_mut().insert(*client, (letter.name, letter.region));
         }
-        self.wishes.borrow_mut().push(wish);
+        self.effects.borrow_mut().push(effect);
     }
 
-    /// Takes what was wished since the last call.
-    pub fn take(&self) -> Vec<Wish> {
-        let (mut wishes, of_stores) = (self.wishes.take(), std::mem::take(&mut *self.stores.wishes()));
-        wishes.extend(of_stores.timestamps.into_iter().map(Wish::Timestamp));
-        wishes.extend(of_stores.sleeps.into_iter().map(|(millis, done)| Wish::Pause(millis * 1_000, done)));
-        wishes
+    /// Takes the effects that were requested since the last call.
+    pub fn take(&self) -> Vec<Effect> {
+        let (mut effects, of_stores) = (self.effects.take(), std::mem::take(&mut *self.stores.effects()));
+        effects.extend(of_stores.timestamps.into_iter().map(Effect::Timestamp));
+        effects.extend(of_stores.sleeps.into_iter().map(|(millis, done)| Effect::Pause(millis * 1_000, done)));
+        effects
     }
 
     /// What clients saw.

@@ -128,7 +128,7 @@ pub(super) struct MemberServices {
 }
 
 /// The servers of a store while they run.
-pub(super) struct Edge {
+pub(super) struct Servers {
     grpc: JoinHandle<()>,
     status: StatusPort,
     health: HealthReporter,
@@ -138,7 +138,7 @@ pub(super) struct Edge {
     log: Logger,
 }
 
-impl Edge {
+impl Servers {
     /// Serves `service`, what else members of a cluster have, and `source`. `trigger` must be the one whose signal the service listens to.
     pub(super) async fn start<S: AnyStorage>(
         mut ports: Ports,

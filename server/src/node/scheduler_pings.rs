@@ -23,15 +23,15 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pings of one store; they end when this is dropped.
-pub(super) struct Beacon(AbortHandle);
+pub(super) struct SchedulerPings(AbortHandle);
 
-impl Beacon {
+impl SchedulerPings {
     pub(super) fn start(scheduler: SchedulerClient, dialer: Dialer) -> Self {
         Self(tokio::spawn(ping_all(scheduler, dialer)).abort_handle())
     }
 }
 
-impl Drop for Beacon {
+impl Drop for SchedulerPings {
     fn drop(&mut self) {
         self.0.abort();
     }

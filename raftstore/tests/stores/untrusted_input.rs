@@ -100,7 +100,7 @@ proptest! {
 
     #[test]
     #[ignore = "slow: make test-all PARTS=ci"]
-    fn one_message_of_a_stranger_ends_no_store(at: prop::sample::Index, edits: Edits) {
+    fn one_untrusted_message_ends_no_store(at: prop::sample::Index, edits: Edits) {
         let (mut cluster, messages) = at_work();
         let message = edits.of(at.get(&messages));
         tell(&mut cluster, message);
