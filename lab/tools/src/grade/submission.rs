@@ -37,6 +37,11 @@ const LARGEST: u64 = 1 << 20;
 /// Directories with pieces that earlier handouts had elsewhere: today's path, then the earlier one.
 const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
 
+/// Exercises with a parameter whose type has changed: the name, the earlier signature, and a statement that restores the
+/// earlier type.
+const RETYPED: [(&str, &str, &str); 1] =
+    [("peer::propose", "fn propose(&mut self, write: Write,", "let write = write.write; ")];
+
 /// A student's graded code.
 #[derive(Default)]
 pub struct Submission {
@@ -87,7 +92,13 @@ impl Submission {
             submission.files.insert(name.to_owned(), File { helpers, imports, problems });
             let file = Marked { regions: markers::regions_in(&text), text };
             for region in &file.regions {
-                let code = Code { text: file.piece(region), line: region.begin + 1 };
+                let mut code = Code { text: file.piece(region), line: region.begin + 1 };
+                for (exercise, signature, conversion) in RETYPED {
+                    let is_earlier = file.text.contains(signature) && !given.text.contains(signature);
+                    if region.name == exercise && is_earlier && !code.is_stub() {
+                        code.text.insert_str(0, conversion);
+                    }
+                }
                 submission.pieces.insert((region.tag.clone(), region.name.clone()), code);
             }
         }
@@ -133,7 +144,7 @@ impl Submission {
 
     /// Whether an exercise has been started.
     pub fn has_begun(&self, region: &Region) -> bool {
-        self.piece(region).is_some_and(|code| !code.text.trim_start().starts_with("todo!("))
+        self.piece(region).is_some_and(|code| !code.is_stub())
     }
 
     /// Whether it has a field block, as no handout of version 0.1.2 or earlier has.
@@ -144,6 +155,10 @@ impl Submission {
 }
 
 impl Code {
+    fn is_stub(&self) -> bool {
+        self.text.trim_start().starts_with("todo!(")
+    }
+
     /// The text, unless it breaks a rule. It may call the `macros`, but not use their names otherwise.
     fn accepted(&self, file: &str, place: &str, macros: &[&str]) -> Result<&str, String> {
         let at = |line: usize, why: &str| format!("{file}:{}: {place} {why}", self.line + line);
@@ -239,6 +254,20 @@ mod tests {
             Submission::read(&submission, &markers).pieces,
             Submission::read(crate::tree::root(), &markers).pieces
         );
+    }
+
+    #[test]
+    fn a_solution_for_an_earlier_signature_gets_the_type_that_it_was_written_for() {
+        let markers = Markers::load(&Labs::load().unwrap()).unwrap();
+        let (name, directory) = ("raftstore/src/peer/write/mod.rs", tempfile::tempdir().unwrap());
+        let region = markers.regions().find(|region| region.name == "peer::propose").unwrap();
+        let today = own_file(crate::tree::root(), name).unwrap();
+        let is_converted = |text: &str| {
+            crate::tree::write(&directory.path().join(name), text).unwrap();
+            Submission::read(directory.path(), &markers).piece(region).unwrap().text.starts_with("let write = ")
+        };
+        assert!(!is_converted(&today));
+        assert!(is_converted(&today.replace("write: ProposedWrite,", "write: Write,")));
     }
 
     #[test]
