@@ -32,11 +32,7 @@ pub mod tools;
 mod ungraded;
 pub mod workflow;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use crate::{
     design,
@@ -45,7 +41,7 @@ use crate::{
     hints::{self, companion},
     hunt,
     labs::{Labs, Project},
-    markers::{Markers, Region, blank, renamed, tag_of},
+    markers::{Markers, blank, renamed, tag_of},
     release::FULL,
     snapshot::Snapshot,
     stamp::Stamp,

@@ -1,5 +1,7 @@
 //! Tests of the guided track's handouts, which do not have this file.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::markers::{is_stub, pieces_of};
 
