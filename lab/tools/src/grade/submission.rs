@@ -37,10 +37,9 @@ const LARGEST: u64 = 1 << 20;
 /// Directories with pieces that earlier handouts had elsewhere: today's path, then the earlier one.
 const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
 
-/// Exercises with a parameter whose type has changed: the name, the earlier signature, and a statement that restores the
-/// earlier type.
-const RETYPED: [(&str, &str, &str); 1] =
-    [("peer::propose", "fn propose(&mut self, write: Write,", "let write = write.write; ")];
+/// Exercises with a parameter whose type has changed: the name, the earlier parameter, and a statement that restores
+/// its type.
+const RETYPED: [(&str, &str, &str); 1] = [("peer::propose", "write: Write,", "let write = write.write; ")];
 
 /// A student's graded code.
 #[derive(Default)]
@@ -93,9 +92,9 @@ impl Submission {
             let file = Marked { regions: markers::regions_in(&text), text };
             for region in &file.regions {
                 let mut code = Code { text: file.piece(region), line: region.begin + 1 };
-                for (exercise, signature, conversion) in RETYPED {
-                    let is_earlier = file.text.contains(signature) && !given.text.contains(signature);
-                    if region.name == exercise && is_earlier && !code.is_stub() {
+                for (exercise, parameter, conversion) in RETYPED {
+                    let has_it = |file: &Marked| signature_of(file, exercise).contains(parameter);
+                    if region.name == exercise && has_it(&file) && !has_it(given) && !code.is_stub() {
                         code.text.insert_str(0, conversion);
                     }
                 }
@@ -179,6 +178,13 @@ impl Code {
         }
         Ok(&self.text)
     }
+}
+
+/// The text between the last `fn` before an exercise and its marker.
+fn signature_of(file: &Marked, exercise: &str) -> String {
+    let marker = file.regions.iter().find(|region| region.name == exercise).map_or(0, |region| region.begin);
+    let before: String = file.text.lines().take(marker).filter(|line| !line.trim_start().starts_with("//")).collect();
+    before.rsplit("fn ").next().unwrap_or_default().to_owned()
 }
 
 /// The stamp of a submission, if it is intact and of this edition.
@@ -266,7 +272,7 @@ mod tests {
             crate::tree::write(&directory.path().join(name), text).unwrap();
             Submission::read(directory.path(), &markers).piece(region).unwrap().text.starts_with("let write = ")
         };
-        assert!(!is_converted(&today));
+        assert!(!is_converted(&format!("// fn propose(&mut self, write: Write, callbacks)\n{today}")));
         assert!(is_converted(&today.replace("write: ProposedWrite,", "write: Write,")));
     }
 
