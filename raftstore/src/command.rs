@@ -84,7 +84,8 @@ impl Write {
     }
 }
 
-/// Receives the result of a write, which for a compare-and-swap includes its outcome.
+/// Receives the result of a write, which for a compare-and-swap includes its outcome. In a server, it wakes
+/// `RaftStorage::propose`.
 pub type WriteCallback = Box<dyn FnOnce(Result<Option<CasOutcome>, Refusal>) + Send>;
 
 /// A write and its callback.
@@ -110,7 +111,8 @@ pub struct AdminCommand {
     pub callback: AdminCallback,
 }
 
-/// Receives the result of a read: a snapshot with every write that was acknowledged before the read began.
+/// Receives the result of a read: a snapshot with every write that was acknowledged before the read began. In a
+/// server, it wakes `RaftStorage::reader`.
 pub type ReadCallback<S> = Box<dyn FnOnce(Result<RegionSnapshot<S>, Refusal>) + Send>;
 
 /// A linearizable read. It returns a snapshot and appends no log entry.

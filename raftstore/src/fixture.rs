@@ -90,13 +90,13 @@ impl Fixture {
         self.router.register(Box::new(self.uninitialized(11)));
     }
 
-    /// Takes the messages that were delivered to the store's peers.
+    /// Takes the messages that were delivered to the store's peers, without writes and reports.
     pub fn delivered(&self) -> Vec<PeerMessage<EngineSnapshot>> {
         let message = |mail| if let Mail::Message(message) = mail { Some(message) } else { None };
         self.mail().into_iter().filter_map(message).collect()
     }
 
-    /// Takes the messages and the apply worker's reports.
+    /// Takes the messages, the writes and the apply worker's reports.
     pub fn mail(&self) -> Vec<Mail<PeerMessage<EngineSnapshot>>> {
         let mut messages = Vec::new();
         for ready in self.ready.try_iter() {

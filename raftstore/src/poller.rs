@@ -222,14 +222,14 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         for task in effects.apply {
             task.assert_own_entries();
             let worker = task.region_id() as usize % self.downstream.apply.len();
-            // The send fails only after the worker has reported a fatal error.
+            // `ApplyWorker::round` continues. The send fails only after that worker has reported a fatal error.
             let _ = self.downstream.apply[worker].send(task);
         }
         effects.persist.iter().for_each(PersistTask::assert_last_index);
         match &self.persist {
             PersistRoute::Stage(writer) => {
                 for task in effects.persist {
-                    let _ = writer.send(task); // as above
+                    let _ = writer.send(task); // likewise for `LogWriter::round`
                 }
             }
             PersistRoute::Inline(_) => self.write_tasks.extend(effects.persist),

@@ -51,15 +51,12 @@ pub trait KvStorage: Clone + Send + Sync + 'static {
 }
 
 /// What the commands call: any [`KvStorage`], or a storage written for an earlier release. Use it in bounds.
-///
-/// In a server, a raw command calls [`RawKeys`](crate::ext::keyspace::RawKeys). That, or a transactional command, calls
-/// the server's `NodeStorage`, which calls `raftstore::RaftStorage`.
 #[cfg(not(without_compat))]
 pub trait AnyStorage: Clone + Send + Sync + 'static {
     /// See [`KvStorage::Reader`].
     type Reader: Reader + Send + Sync + 'static;
 
-    /// Returns a snapshot of a region; see [`KvStorage::reader`].
+    /// Returns a snapshot of a region; see [`KvStorage::reader`]. It continues as [`AnyStorage::write`] does.
     fn reader(
         &self,
         ctx: &kvrpcpb::Context,
@@ -67,6 +64,9 @@ pub trait AnyStorage: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
 
     /// Writes `modifies` atomically and durably; see [`KvStorage::write`].
+    ///
+    /// In a server, a raw command continues in [`RawKeys`](crate::ext::keyspace::RawKeys). From there, or from a
+    /// transactional command, the call goes to the server's `NodeStorage`, and then to `raftstore::RaftStorage`.
     fn write(
         &self,
         ctx: &kvrpcpb::Context,

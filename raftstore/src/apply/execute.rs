@@ -47,12 +47,12 @@ impl<E: Engine> ApplyWorker<E> {
                 command.rule.assert_moved(&before, &after, region.region.id);
                 Ok(Ok(Outcome::Changed(Box::new(response))))
             }
-            Body::Write(write) => self.apply_write(region, entry, write).map(Ok),
+            Body::Write(write) => self.apply_checked_write(region, entry, write).map(Ok),
         }
     }
 
     /// Applies a write that has passed its checks. Every write is applied here.
-    fn apply_write(&mut self, region: &mut ApplyRegion, entry: &Entry, write: Write) -> Result<Outcome> {
+    fn apply_checked_write(&mut self, region: &mut ApplyRegion, entry: &Entry, write: Write) -> Result<Outcome> {
         let first_change = ext::data_events::begin_write(self, region, &write)?;
         if let Write::Changes(changes) = &write {
             ext::safe_points::put_swept(&mut self.batch, self.router.concurrency(), &region.region, changes);
@@ -87,7 +87,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// Executes a compare-and-swap, which always has an entry of its own.
     fn compare_and_swap(&mut self, region: &mut ApplyRegion, swap: CompareAndSwap) -> Result<CasOutcome> {
-        let (outcome, change) = self.compare(region, swap)?;
+        let (outcome, change) = self.outcome_of_swap(region, swap)?;
         change.iter().for_each(|change| region.growth.change(change));
         self.batch.extend(change);
         Ok(outcome)
@@ -95,7 +95,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// The outcome of a compare-and-swap, and its change if it succeeds. It reads the engine, so it first flushes all
     /// earlier entries together with their apply state.
-    pub(crate) fn compare(
+    pub(crate) fn outcome_of_swap(
         &mut self,
         region: &ApplyRegion,
         swap: CompareAndSwap,

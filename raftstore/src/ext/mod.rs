@@ -2,7 +2,7 @@
 //!
 //! An extension may use all of the core, and adds its methods to the core's types from its own files. The core calls an
 //! extension by name, or several through a function in `hooks/`, and holds their state in fields named `ext`
-//! (`state.rs`). No extension wraps or copies a step of the core.
+//! (`state.rs`). The core calls its own steps itself, and no extension has a copy of one.
 //!
 //! | Extension | Purpose |
 //! |---|---|

@@ -16,8 +16,7 @@
 //! | `report/` | Region heartbeats and the peer's status |
 //! | `context.rs`, `ticks.rs` | State shared by a store's peers, [`Effects`], and the schedule of periodic work |
 //!
-//! A call of `ext::…` names one of the [extensions](crate::ext), and a call of `hooks::…` runs several in order. None of
-//! them proposes or applies a client's write.
+//! A call of `ext::…` names one of the [extensions](crate::ext), and a call of `hooks::…` runs several in order.
 
 pub(crate) mod admin;
 mod context;

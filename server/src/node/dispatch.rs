@@ -68,6 +68,7 @@ impl AnyService {
 /// All gRPC services of a store, on one port.
 #[derive(Clone)]
 pub(super) struct Dispatch {
+    /// A [`TikvRouter`](crate::service::router::TikvRouter).
     pub tikv: AnyService,
     pub health: AnyService,
     /// Serves [`TINYSQL_METHODS`].

@@ -44,7 +44,7 @@ impl<E: Engine> NodeStorage<E> {
     }
 }
 
-// Not `KvStorage`: a private type needs none of the released forms that come with it, and so no adapter runs.
+// Not `KvStorage`, whose calls pass the adapters for the traits of earlier releases. A private type needs none.
 impl<E: Engine> storage::kv::AnyStorage for NodeStorage<E> {
     type Reader = E::Snapshot;
 

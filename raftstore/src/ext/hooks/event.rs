@@ -1,4 +1,4 @@
-//! Hooks for what happens to a peer: applied entries, region events, a new leader, and its removal.
+//! Hooks for what happens to a peer: applied entries, region events, and its removal.
 
 use proto::raft_serverpb::RaftMessage;
 use storage::Engine;

@@ -1,6 +1,6 @@
 //! The hooks: the moments at which several extensions must run in an order, in one file for each kind of moment.
 //!
-//! A hook is a plain function that runs on its caller's thread. It never calls or replaces the core's own step. Where
+//! A hook is a plain function that runs on its caller's thread. It never wraps a step of the core. Where
 //! only one extension is concerned, there is no hook: the core calls it by name, as in `ext::memory::reserve_write`.
 //!
 //! | Name | Its effect on the core |

@@ -1,4 +1,4 @@
-//! Hooks in a store's startup, its own ticks and messages, and its shutdown.
+//! Hooks for a store's own ticks and messages, and for the tombstones that it finds at startup.
 
 use std::{ops::ControlFlow, sync::Arc};
 

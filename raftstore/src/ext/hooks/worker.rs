@@ -1,4 +1,4 @@
-//! Hooks in the log writer, the apply worker and the background workers.
+//! The hook for an entry that the apply worker cannot apply.
 
 use std::collections::VecDeque;
 

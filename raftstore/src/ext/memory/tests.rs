@@ -21,7 +21,7 @@ fn a_mailbox_that_clients_have_filled_takes_raft_messages() {
     (0..=capacity).for_each(|_| write(&store, &responses));
     assert_eq!(responses.take().len(), 1);
     store.router.raft_messages((0..capacity).map(|_| envelope(MessageType::MsgHeartbeat, 12, 11, 5)));
-    assert_eq!(store.delivered().len(), capacity + capacity / 4);
+    assert_eq!(store.mail().len(), capacity + capacity / 4);
 }
 
 #[test]
@@ -38,8 +38,8 @@ fn full_quotas_reject_bulk_writes_then_small_writes_then_appends() {
         assert!(reserve_write(&mut peer, SMALL_WRITE as usize + 1).is_err());
         assert_eq!((reserve_write(&mut peer, 100).is_ok(), peer.reserve_unpersisted(100)), (takes_small, takes_append));
         write(&store, &responses);
-        assert_eq!(store.delivered().len(), usize::from(takes_small));
+        assert_eq!(store.mail().len(), usize::from(takes_small));
         store.router.raft_message(append.clone());
-        assert_eq!(store.delivered().len(), usize::from(takes_append));
+        assert_eq!(store.mail().len(), usize::from(takes_append));
     }
 }

@@ -146,7 +146,7 @@ fn known_result<E: Engine>(
     let outcome = if slot.has_any(&success) {
         CasOutcome { succeeded: true, previous: swap.previous.clone() }
     } else if slot.has_any(&comparison) {
-        let (current, _) = worker.compare(region, swap.clone())?;
+        let (current, _) = worker.outcome_of_swap(region, swap.clone())?;
         CasOutcome { succeeded: false, ..current }
     } else {
         return Ok(None);

@@ -70,10 +70,10 @@ fn mailboxes_share_a_quota_that_heartbeats_do_not_need() {
         store.router.raft_messages((6..10).map(append));
         store.router.write(write(&responses));
         assert_busy(&responses);
-        assert_eq!(store.delivered().len(), 2);
+        assert_eq!(store.mail().len(), 2);
     }
     store.router.raft_messages((6..10).map(append).chain([envelope(MessageType::MsgHeartbeat, 12, 11, 5)]));
-    assert_eq!(store.delivered().len(), 3);
+    assert_eq!(store.mail().len(), 3);
 }
 
 #[test]

@@ -89,8 +89,8 @@ impl<S: AnyStorage> KvStorage for RawKeys<S> {
             Access::Hidden(id) => return Box::pin(self.write_hidden(ctx, id, &modifies)).await,
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),
         };
-        // Always with a guard, because a released `Storage` expects these writes in `write_holding`. An empty box does
-        // not allocate.
+        // A `Storage` of an earlier release expects these writes in `write_holding`, so they always have a guard. An
+        // empty box does not allocate.
         self.0.write(ctx, modifies, Some(guard.unwrap_or_else(|| Box::new(())))).await
     }
 
