@@ -10,7 +10,7 @@ use super::{Solution, Track, handout, language::Language};
 use crate::{
     error::Error,
     grade::layers,
-    handout::{inspect, threes_of},
+    handout::{inspect, leaks::threes_of},
     labs::Labs,
     scoring::Scoring,
     snapshot::Snapshot,

@@ -22,7 +22,7 @@ mod cuts;
 #[cfg(test)]
 pub mod inspect;
 pub mod later;
-mod leaks;
+pub mod leaks;
 pub mod manifests;
 mod modules;
 pub mod partial;
@@ -47,8 +47,6 @@ use crate::{
     stamp::Stamp,
     subset, tree,
 };
-
-pub use leaks::threes_of;
 
 /// The README that students get.
 const README: &str = "lab/handout.md";

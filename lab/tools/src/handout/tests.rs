@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::*;
+use super::{leaks::threes_of, *};
 use crate::markers::{is_stub, pieces_of};
 
 #[test]

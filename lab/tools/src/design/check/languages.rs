@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use crate::{
     design::{DIRECTORY, language::Language, language_handout},
     error::{Result, at},
-    handout::threes_of,
+    handout::leaks::threes_of,
     tree,
 };
 
