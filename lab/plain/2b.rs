@@ -1,7 +1,7 @@
 //! A store that thinks of nothing but the order of things: no counters, no write saved, one loop after the other.
 
 // lab:begin 2B peer::propose  hint="nothing is counted"
-match self.node.propose(Default::default(), entry::encode_write(&self.region, write)) {
+match self.node.propose(Default::default(), entry::encode_proposed_write(&self.region, write)) {
     Ok((index, term)) => {
         let waiting = Waiting::Writes(callbacks);
         self.proposals.proposed.push_back(Proposal { index, term, waiting });

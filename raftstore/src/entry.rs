@@ -81,12 +81,17 @@ impl WriteIds {
 }
 
 /// The data of an entry that writes to a region at its current epoch.
-pub fn encode_write(region: &Region, write: impl Into<ProposedWrite>) -> Bytes {
+pub fn encode_proposed_write(region: &Region, write: ProposedWrite) -> Bytes {
     write_command(region, write).encode_to_vec().into()
 }
 
-pub(crate) fn write_command(region: &Region, write: impl Into<ProposedWrite>) -> Extended<RaftCmdRequest, EntryWrites> {
-    let ProposedWrite { write, ids: WriteIds(mut ids) } = write.into();
+/// The same for a write that no client's id identifies.
+pub fn encode_write(region: &Region, write: Write) -> Bytes {
+    encode_proposed_write(region, write.into())
+}
+
+pub(crate) fn write_command(region: &Region, write: ProposedWrite) -> Extended<RaftCmdRequest, EntryWrites> {
+    let ProposedWrite { write, ids: WriteIds(mut ids) } = write;
     // A list without any id would only take space.
     if ids.writes.iter().all(|write| write.id.is_none()) {
         ids.writes.clear();
@@ -313,7 +318,7 @@ mod tests {
             Modify::Delete { cf: Cf::Lock, key: "c".into() },
             Modify::Delete { cf: Cf::Write, key: Bytes::new() },
         ]);
-        let base = write_command(&Region { id: 1, region_epoch: epoch, ..Default::default() }, changes).base;
+        let base = write_command(&Region { id: 1, region_epoch: epoch, ..Default::default() }, changes.into()).base;
         let mut extra = EntryWrites::default();
         extra.writes.push(Default::default());
         let data = Extended { base, extra }.encode_to_vec();

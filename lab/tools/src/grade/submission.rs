@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use super::scope::Scope;
 use crate::{
-    markers::{self, Marked, Markers, Region, helpers, imports::Import, tokens},
+    markers::{self, Marked, Markers, Region, helpers, imports::Import, retyped, tokens},
     stamp::{self, Stamp},
 };
 
@@ -36,10 +36,6 @@ const LARGEST: u64 = 1 << 20;
 
 /// Directories with pieces that earlier handouts had elsewhere: today's path, then the earlier one.
 const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
-
-/// Exercises with a parameter whose type has changed: the name, the earlier parameter, and a statement that restores
-/// its type.
-const RETYPED: [(&str, &str, &str); 1] = [("peer::propose", "write: Write,", "let write = write.write; ")];
 
 /// A student's graded code.
 #[derive(Default)]
@@ -92,11 +88,10 @@ impl Submission {
             let file = Marked { regions: markers::regions_in(&text), text };
             for region in &file.regions {
                 let mut code = Code { text: file.piece(region), line: region.begin + 1 };
-                for (exercise, parameter, conversion) in RETYPED {
-                    let has_it = |file: &Marked| signature_of(file, exercise).contains(parameter);
-                    if region.name == exercise && has_it(&file) && !has_it(given) && !code.is_stub() {
-                        code.text.insert_str(0, conversion);
-                    }
+                if let Some(change) =
+                    retyped::between(&file.text, &given.text, &region.name).filter(|_| !code.is_stub())
+                {
+                    code.text.insert_str(0, change.conversion);
                 }
                 submission.pieces.insert((region.tag.clone(), region.name.clone()), code);
             }
@@ -178,13 +173,6 @@ impl Code {
         }
         Ok(&self.text)
     }
-}
-
-/// The text between the last `fn` before an exercise and its marker.
-fn signature_of(file: &Marked, exercise: &str) -> String {
-    let marker = file.regions.iter().find(|region| region.name == exercise).map_or(0, |region| region.begin);
-    let before: String = file.text.lines().take(marker).filter(|line| !line.trim_start().starts_with("//")).collect();
-    before.rsplit("fn ").next().unwrap_or_default().to_owned()
 }
 
 /// The stamp of a submission, if it is intact and of this edition.

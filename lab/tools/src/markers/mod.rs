@@ -23,6 +23,7 @@ pub mod helpers;
 pub mod imports;
 mod parse;
 pub mod renamed;
+pub(crate) mod retyped;
 pub mod tokens;
 
 use std::{

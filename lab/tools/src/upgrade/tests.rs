@@ -291,3 +291,21 @@ fn an_upgrade_neither_adds_nor_lifts_the_ban_on_batch_calls() {
         assert!(course.upgrade().contains("already has"));
     }
 }
+
+#[test]
+fn a_solution_calls_the_function_that_takes_the_new_type_of_its_parameter() {
+    let file = |parameter: &str, code: &str| {
+        format!("fn propose({parameter}, n: u8) {{\n// lab:begin 2B peer::propose hint=\"h\"\n{code}\n// lab:end\n}}\n")
+    };
+    let (directory, stub) = (tempfile::tempdir().unwrap(), "todo!(\"2B: peer::propose\")");
+    let handout = |name, through, parameter| {
+        release(directory.path().join(name), Some(through), &[("a.rs", &file(parameter, stub))])
+    };
+    let work = handout("work", "2b", "write: Write");
+    tree::write(&work.join("a.rs"), &file("write: Write", "encode_write(write)")).unwrap();
+    run(&handout("same", "2c", "write: Write"), &work).unwrap();
+    assert_eq!(fs::read_to_string(work.join("a.rs")).unwrap(), file("write: Write", "encode_write(write)"));
+    run(&handout("next", "3a", "write: ProposedWrite"), &work).unwrap();
+    let upgraded = file("write: ProposedWrite", "encode_proposed_write(write)");
+    assert_eq!(fs::read_to_string(work.join("a.rs")).unwrap(), upgraded);
+}

@@ -45,7 +45,7 @@ impl Applier {
     /// Applies a write, and then drops the cache, as a restart does.
     fn once(&mut self, id: WriteId, write: Write) -> WriteResult {
         let ((index, region), mut own, mut extra) = (self.next(), EntryWrite::default(), EntryWrites::default());
-        let base = entry::write_command(&region, write).base;
+        let base = entry::write_command(&region, write.into()).base;
         (own.id, own.requests) = (Some(id), base.requests.len() as u32);
         extra.writes.push(own);
         let entry = Entry { data: Extended { base, extra }.encode_to_vec().into(), ..no_op(index, TERM) };

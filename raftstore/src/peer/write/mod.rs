@@ -143,7 +143,7 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn propose(&mut self, write: ProposedWrite, callbacks: Vec<WriteCallback>) {
         // lab:begin 2B peer::propose  hint="the write is one proposed entry, and a Proposal with its index and term holds the callbacks; if Raft rejects it, every callback gets the error at once"
         let count = callbacks.len() as u64;
-        match self.node.propose(Default::default(), entry::encode_write(&self.region, write)) {
+        match self.node.propose(Default::default(), entry::encode_proposed_write(&self.region, write)) {
             Ok((index, term)) => {
                 self.context.metrics.writes_proposed.add(count);
                 self.context.metrics.entries_proposed.inc();
