@@ -7,6 +7,7 @@
 //! the usual failover time, and then keeps serving writes. No store with a fast disk reports a slow one.
 //!
 //! Invariant L-CATCH-UP: when that store returns, it catches up although the slowness and the writes continue.
+//! The writes are no faster than `max_inflight_bytes` lets a leader send them: above that rate, no follower could.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, TryRecvError, channel};

@@ -272,4 +272,29 @@ mod tests {
         disks.earlier = None;
         assert_eq!(disks.step_trial(&mut sim).unwrap_err().id, "L-DISK");
     }
+
+    #[test]
+    fn a_reduced_quota_rejects_no_write_behind_a_stalled_log() {
+        let mut sim = settled(3, 3);
+        let region = sim.regions().remove(0);
+        let leader = leader_of(&sim, &region).unwrap();
+        (sim.seed, sim.settings.ext.combined) = (4, true);
+        let store = sim.stores.get_mut(&leader).unwrap();
+        store.ext.is_paced = true;
+        let running = store.running.as_mut().unwrap();
+        running.threads.stalled[0] = true;
+        running.parts.router.set_entry_quotas(1);
+        let is_rejected = |sim: &mut Simulation| {
+            let (sender, response) = std::sync::mpsc::channel();
+            write(sim, &region, sender).unwrap();
+            let until_ms = now_ms(sim) + 20;
+            while now_ms(sim) < until_ms {
+                sim.run_event().unwrap();
+            }
+            response.try_recv() == Err(std::sync::mpsc::TryRecvError::Disconnected)
+        };
+        assert!((0..2).any(|_| is_rejected(&mut sim)));
+        lift_reduced_quotas(&sim);
+        assert!(!is_rejected(&mut sim));
+    }
 }
