@@ -17,7 +17,10 @@ use storage::Engine;
 use super::salvage::supersedes;
 use crate::{
     error::Result,
-    ext::recovery::{quarantine, quarantine::gaps, salvage},
+    ext::recovery::{
+        quarantine::{self, gaps},
+        salvage,
+    },
     meta::StoreMeta,
     peer::{Peer, PeerContext, is_initial},
 };

@@ -36,8 +36,7 @@ use super::{losses_known, replica_query};
 use crate::{
     env::KnownRegion,
     ext::{keyspace, merge},
-    membership,
-    membership::changes_of,
+    membership::{self, changes_of},
     message::Waiting,
     peer::{Effects, Peer},
     region::{check_range, peer_on_store},
