@@ -295,7 +295,8 @@ fn an_upgrade_neither_adds_nor_lifts_the_ban_on_batch_calls() {
 #[test]
 fn a_solution_calls_the_function_that_takes_the_new_type_of_its_parameter() {
     let file = |parameter: &str, code: &str| {
-        format!("fn propose({parameter}, n: u8) {{\n// lab:begin 2B peer::propose hint=\"h\"\n{code}\n// lab:end\n}}\n")
+        let marker = "// lab:begin 2B peer::propose hint=\"h\"";
+        helpers::appended(format!("fn propose({parameter}, n: u8) {{\n{marker}\n{code}\n// lab:end\n}}\n"), "")
     };
     let (directory, stub) = (tempfile::tempdir().unwrap(), "todo!(\"2B: peer::propose\")");
     let handout = |name, through, parameter| {
