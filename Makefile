@@ -29,10 +29,13 @@ model_checker := cargo run --profile optimized -p test-raft --bin check-raft --
 process_tests := cargo test --profile optimized --workspace --test processes -- \
   --include-ignored --nocapture --test-threads 1
 
-# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Rejects command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Among several goals, or below another make, a variable may be meant for another target, and only gets a warning.
 given_variables = $(strip $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name))))
-takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),\
-  $(warning $(name) is ignored; this target takes $(1)))
+tool_variables := CARGO% RUST% ROCKSDB_% TINYKV_% XDG_% CC CXX LIBCLANG_PATH HOME PATH TMPDIR NO_COLOR SHOW_STDERR MISTAKE
+reject = $(if $(filter 0-1,$(MAKELEVEL)-$(words $(MAKECMDGOALS))),$(error $(1)),$(warning $(1)))
+takes = $(foreach name,$(filter-out $(1) $(tool_variables),$(given_variables)),\
+  $(call reject,omit $(name): make $@ takes $(or $(1),no variable)))
 # The value of a variable, or an error with an example.
 required = $(or $($(1)),$(error $(1) is required. Example: make $(2)))
 required_seed = $(call required,SEED,$@ SEED=7)
@@ -117,14 +120,17 @@ book-build: setup-book ## build the manual into target/book without opening it
 
 .PHONY: progress
 progress: setup-rust ## show your points in every project, and the next step (PROJECT=2a)
+	$(call takes,PROJECT)
 	@$(xtask) progress $(PROJECT)
 
 .PHONY: watch
 watch: setup-rust ## rerun the current step's tests at each save, and move on when they pass (PROJECT=2a)
+	$(call takes,PROJECT)
 	@$(xtask) watch $(PROJECT)
 
 .PHONY: submission
 submission: setup-rust ## pack all that is graded, and print the score to expect (PROJECTS=2a)
+	$(call takes,PROJECTS)
 	@$(xtask) submission $(PROJECTS)
 
 test-project%: ## run the graded tests of a project or group, as in test-project1 or test-project2a (EXERCISE=raw::get TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
@@ -148,10 +154,12 @@ endif
 
 .PHONY: hint
 hint: setup-rust ## show hints in steps for the current exercise or bug hunt, or for another exercise (EXERCISE=election::tick_election STEP=2)
+	$(call takes,EXERCISE STEP)
 	@$(xtask) make hint
 
 .PHONY: hunt
 hunt: setup-rust ## copy your solved lab, and plant a bug in its given code (PROJECT=2b SEED=1 OUT=dir HINTS=0)
+	$(call takes,PROJECT SEED OUT HINTS)
 	@$(xtask) make hunt
 
 .PHONY: test-hunt
@@ -161,22 +169,27 @@ test-hunt: setup-rust ## in that copy: show what a client saw, or replay a seed 
 
 .PHONY: replay-test
 replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft PROGRAM=command)
+	$(call takes,TEST SEED SEEDS DRIVER ENGINE ONLY GIVEN PROGRAM CALL_TIMEOUT)
 	@$(one_seed) $(xtask) replay-test $(call required,TEST,$@ TEST=basic_2b SEED=7)
 
 .PHONY: check-contract
 check-contract: setup-rust ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
+	$(call takes,SEED)
 	@cargo run -q --profile optimized -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
 
 .PHONY: store-shell
 store-shell: setup-rust ## put, get and scan in a shell on your store of project 1
+	$(call takes,)
 	@cargo run -p storage --example store-shell
 
 .PHONY: txn-shell
-txn-shell: setup-rust ## step transactions through each other on your project 4B, and see their records
+txn-shell: setup-rust ## step transactions through each other on your project 4, and see their records
+	$(call takes,)
 	@cargo run -p storage --example txn-shell
 
 .PHONY: playground
 playground: setup-rust ## run a simulated Raft group or cluster in the browser: cut links, crash nodes, step forwards and backwards (PORT=8000)
+	$(call takes,PORT)
 	@bash scripts/playground.sh serve
 
 .PHONY: upgrade
@@ -184,12 +197,19 @@ upgrade: setup-git ## add this release to the directory with your work, and keep
 	$(call takes,WORK THROUGH RELEASE)
 	@$(xtask) make upgrade
 
+.PHONY: reference
+reference: setup-rust ## show the reference of an exercise after your own code, or take it for no points (WORK=dir EXERCISE=peer::persist TAKE=1)
+	$(call takes,WORK EXERCISE TAKE)
+	@$(xtask) make reference
+
 .PHONY: blank
 blank: setup-git ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0 DETAIL=full; LATER=1 includes the later projects)
+	$(call takes,PROJECT OUT LATER HINTS DETAIL)
 	@$(xtask) make blank
 
 .PHONY: handout
-handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 DETAIL=full TRACK=design RELEASE=2 LANGUAGE=go)
+handout: setup-git ## write the tree that students get, without the solution and the files that reveal it (OUT=dir FROM=2b THROUGH=2b HINTS=0 DETAIL=full TRACK=design RELEASE=2 LANGUAGE=go)
+	$(call takes,OUT FROM THROUGH HINTS DETAIL TRACK RELEASE LANGUAGE)
 	@$(xtask) make handout $(given_variables)
 
 # Other tools set SANDBOX in the environment, so only the command line counts.
@@ -199,10 +219,12 @@ endif
 
 .PHONY: grade
 grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+	$(call takes,SUBMISSION OUT PROJECTS SEEDS EDITION LANGUAGE SANDBOX)
 	@$(grader) make grade $(given_variables)
 
 .PHONY: grade-class
 grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+	$(call takes,DIR OUT PROJECTS SEEDS EDITION LANGUAGE SANDBOX)
 	@$(grader) make grade-class $(given_variables)
 
 .PHONY: autograder
@@ -248,10 +270,12 @@ sim: setup-rust ## simulate clusters under faults, and check invariants and line
 
 .PHONY: replay
 replay: setup-rust ## replay one simulated seed, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
+	$(call takes,SEED ONLY TRACE)
 	$(simulator) --replay $(required_seed) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
 shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name GIVEN=raft PROGRAM=command for a design project's test)
+	$(call takes,SEED TEST GIVEN PROGRAM CALL_TIMEOUT)
 	$(if $(TEST),@SEEDS=$(required_seed) $(xtask) shrink-test $(TEST),$(simulator) --shrink $(required_seed))
 
 .PHONY: sim-txn
@@ -281,6 +305,7 @@ replay-all: setup-rust ## replay one seed of sim-all, and check that it is deter
 
 .PHONY: replay-txn
 replay-txn: setup-rust ## replay one seed of the transaction simulation, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
+	$(call takes,SEED ONLY TRACE)
 	$(simulator) --transactions --replay $(required_seed) \
 	  $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 

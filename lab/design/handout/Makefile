@@ -24,10 +24,13 @@ else ifdef PROGRAM
 $(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
-# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Rejects command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Among several goals, or below another make, a variable may be meant for another target, and only gets a warning.
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
-takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),\
-  $(warning $(name) is ignored; this target takes $(1)))
+tool_variables := CARGO% RUST% ROCKSDB_% TINYKV_% XDG_% CC CXX LIBCLANG_PATH HOME PATH TMPDIR NO_COLOR SHOW_STDERR MISTAKE
+reject = $(if $(filter 0-1,$(MAKELEVEL)-$(words $(MAKECMDGOALS))),$(error $(1)),$(warning $(1)))
+takes = $(foreach name,$(filter-out $(1) $(tool_variables),$(given_variables)),\
+  $(call reject,omit $(name): make $@ takes $(or $(1),no variable)))
 required = $(or $($(1)),$(error $(1) is required. A failure prints the whole command))
 one_seed = $(if $(SEED),SEEDS=$(SEED))
 # A path as one word for the shell, with a leading ~/ expanded.
@@ -39,16 +42,19 @@ help: ## list the targets
 
 .PHONY: progress
 progress: ## show your points in every project, and the next step (PROJECT=design-raft)
+	$(call takes,PROJECT)
 	@$(setup)
 	@$(xtask) progress $(PROJECT)
 
 .PHONY: watch
 watch: ## rerun the current step's tests at each save, and move on when they pass (PROJECT=design-raft)
+	$(call takes,PROJECT)
 	@$(setup)
 	@$(xtask) watch $(PROJECT)
 
 .PHONY: submission
 submission: ## pack all that is graded, and print the score to expect (PROJECTS=design-raft)
+	$(call takes,PROJECTS)
 	@$(setup)
 	@$(xtask) submission $(PROJECTS)
 
@@ -60,16 +66,19 @@ test-design-%: ## run the graded tests of one design project, as in test-design-
 
 .PHONY: replay-test
 replay-test: ## rerun one graded test with a given seed, and show all its output (TEST=name SEED=7 ONLY=fault:3,... GIVEN=raft)
+	$(call takes,TEST SEED SEEDS ONLY GIVEN PROGRAM CALL_TIMEOUT)
 	@$(setup)
 	@$(one_seed) $(xtask) replay-test $(call required,TEST)
 
 .PHONY: shrink
 shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7 GIVEN=raft)
+	$(call takes,TEST SEED GIVEN PROGRAM CALL_TIMEOUT)
 	@$(setup)
 	@SEEDS=$(call required,SEED) $(xtask) shrink-test $(call required,TEST)
 
 .PHONY: upgrade
 upgrade: ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
+	$(call takes,WORK THROUGH RELEASE)
 	@$(setup)
 	@$(xtask) make upgrade
 

@@ -11,10 +11,13 @@ run = @RUN@
 quoted = '$(subst ','\'',$(1))'
 is_given = $(filter command,$(origin $(1)))
 required = $(call quoted,$(or $($(1)),$(error $(1) is required. A failure prints the whole command)))
-# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Rejects command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+# Among several goals, or below another make, a variable may be meant for another target, and only gets a warning.
 given_variables = $(foreach name,$(.VARIABLES),$(if $(call is_given,$(name)),$(name)))
-takes = $(foreach name,$(filter-out $(1) CALL_TIMEOUT,$(given_variables)),\
-  $(warning $(name) is ignored; this target takes $(1)))
+tool_variables := TINYKV_% HOME PATH TMPDIR NO_COLOR SHOW_STDERR CALL_TIMEOUT
+reject = $(if $(filter 0-1,$(MAKELEVEL)-$(words $(MAKECMDGOALS))),$(error $(1)),$(warning $(1)))
+takes = $(foreach name,$(filter-out $(1) $(tool_variables),$(given_variables)),\
+  $(call reject,omit $(name): make $@ takes $(or $(1),no variable)))
 
 # PROGRAM replaces both commands. It is for the shell, so make must not expand it.
 unexport PROGRAM
@@ -34,14 +37,17 @@ help: ## list the targets
 
 .PHONY: progress
 progress: ## show your points in every project, and the next step (PROJECT=design-raft)
+	$(call takes,PROJECT)
 	@sh bin/tester.sh progress $(PROJECT)
 
 .PHONY: watch
 watch: ## rerun the current step's tests at each save, and move on when they pass (PROJECT=design-raft)
+	$(call takes,PROJECT)
 	@sh bin/tester.sh watch $(PROJECT)
 
 .PHONY: submission
 submission: ## pack all that is graded, and print the score to expect (PROJECTS=design-raft)
+	$(call takes,PROJECTS)
 	@sh bin/tester.sh submission $(PROJECTS)
 
 .PHONY: test-design-rpc test-design-raft test-design-mixed

@@ -68,7 +68,13 @@ pub struct Project {
     /// Exercises of earlier projects that this one adds to, as in `2AB replication::send_append`.
     #[serde(default)]
     pub extends: Vec<String>,
-    /// Its exercises, in the order of its chapter.
+    /// The page with which a student starts it.
+    #[serde(default)]
+    pub(crate) chapter: Option<String>,
+    /// The earlier projects whose code its tests run; by default, all.
+    #[serde(default)]
+    pub(crate) builds_on: Option<Vec<String>>,
+    /// The names of its steps, in the order of its chapter; see [`StepKind`].
     #[serde(default)]
     pub(crate) exercises: Vec<String>,
     /// The graded tests.
@@ -101,12 +107,30 @@ pub struct Test {
     /// The heading of its milestone, in a design project.
     #[serde(default)]
     pub milestone: Option<String>,
-    /// The exercise after which it passes; by default, the project's last.
+    /// The step after which it passes; by default, the project's last.
     #[serde(default)]
     pub(crate) after: Option<String>,
     /// The test whose points it took. That test has them in an edition without this one.
     #[serde(default)]
     pub(crate) split_from: Option<String>,
+}
+
+/// What a step of a guided project asks for. The first character of its name tells.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum StepKind<'a> {
+    /// To write this exercise.
+    Exercise(&'a str),
+    /// `+name`: to extend this exercise, which is already written.
+    Addition(&'a str),
+    /// `@name`: to pass some cluster tests, without new code.
+    Checkpoint(&'a str),
+}
+
+impl<'a> StepKind<'a> {
+    pub(crate) fn of(step: &'a str) -> Self {
+        let marked = step.strip_prefix('+').map(Self::Addition).or(step.strip_prefix('@').map(Self::Checkpoint));
+        marked.unwrap_or(Self::Exercise(step))
+    }
 }
 
 /// The tests of a project that one run of cargo compiles.
@@ -161,14 +185,23 @@ impl Project {
         self.has_own_solution() || !self.layers.is_empty()
     }
 
-    /// The exercise after which a test passes, or its milestone.
+    /// The step after which a test passes, or its milestone.
     pub(crate) fn step_of<'a>(&'a self, test: &'a Test) -> &'a str {
         test.milestone.as_ref().or(test.after.as_ref()).or(self.exercises.last()).unwrap_or(&self.title)
     }
 
-    /// The tests of an exercise or a milestone. Cluster tests belong to none.
+    /// The tests of a step or a milestone. A cluster test belongs only to a checkpoint that it names.
     pub(crate) fn tests_of(&self, step: &str) -> Vec<&Test> {
-        self.tests.iter().filter(|test| !test.cluster && self.step_of(test) == step).collect()
+        self.tests.iter().filter(|test| (!test.cluster || test.after.is_some()) && self.step_of(test) == step).collect()
+    }
+
+    /// Whether a step writes or extends this exercise.
+    pub(crate) fn edits(&self, step: &str, region: &Region) -> bool {
+        match StepKind::of(step) {
+            StepKind::Exercise(name) => region.name == name && region.tag.eq_ignore_ascii_case(&self.id),
+            StepKind::Addition(name) => region.name == name && self.owns(region),
+            StepKind::Checkpoint(_) => false,
+        }
     }
 
     /// Its stages, the one that compiles sooner first.
@@ -228,6 +261,32 @@ impl Labs {
     /// The guided projects up to this one, and itself.
     pub(crate) fn through<'a>(&'a self, project: &'a Project) -> impl Iterator<Item = &'a Project> {
         self.projects.iter().take_while(|it| it.id != project.id).chain([project])
+    }
+
+    /// The step of these projects whose name is `wanted`, or ends in it.
+    pub(crate) fn step<'a>(projects: &[&'a Project], wanted: &str) -> Result<(&'a Project, &'a str)> {
+        let all = Vec::from_iter(projects.iter().flat_map(|it| it.exercises.iter().map(move |step| (*it, &**step))));
+        let (id, name) = wanted.split_once('/').map_or((None, wanted), |(id, name)| (Some(id), name));
+        let fits = |(project, step): &&(&Project, &str)| {
+            id.is_none_or(|id| project.id.eq_ignore_ascii_case(id))
+                && (*step == name
+                    || step.ends_with(&format!("::{}", name.trim_start_matches('+')))
+                    || step.strip_prefix(['+', '@']) == Some(name))
+        };
+        let mut found = Vec::from_iter(all.iter().filter(fits).copied());
+        if found.len() > 1 || name.starts_with('+') {
+            found.retain(|(_, step)| step.starts_with('+') == name.starts_with('+'));
+        }
+        if let [only] = found[..] {
+            return Ok(only);
+        }
+        let is_similar = |(_, step): &&(&Project, &str)| projects.len() == 1 || step.contains(name);
+        let names = all.iter().filter(is_similar).map(|(project, step)| format!("\n  {}/{step}", project.id));
+        let remedy = match String::from_iter(names) {
+            names if names.is_empty() => "use the name in its `lab:begin` marker".to_owned(),
+            names => format!("use one of:{names}"),
+        };
+        Err(Error::Usage(format!("EXERCISE={wanted} does not name one exercise; {remedy}")))
     }
 
     /// The project with this id, or the guided projects of a group such as `2` or `2a` that this release has.
@@ -320,6 +379,20 @@ mod tests {
             assert_eq!(ids(group).as_deref(), Some(projects));
         }
         assert_eq!([ids(""), ids("2d")], [None, None]);
+    }
+
+    #[test]
+    fn a_step_is_found_by_the_end_of_its_name_and_an_exercise_before_its_addition() {
+        let labs = Labs::load().unwrap();
+        let find = |group: &str, wanted| {
+            let found = Labs::step(&labs.group(group).unwrap(), wanted);
+            found.map_or_else(|error| error.to_string(), |(project, step)| format!("{}/{step}", project.id))
+        };
+        assert_eq!([find("2", "persist"), find("2", "2B/peer::persist")], ["2b/peer::persist"; 2]);
+        let additions = [find("2", "+persist"), find("2c", "persist"), find("2", "2c/peer::persist")];
+        assert_eq!(additions, ["2c/+peer::persist"; 3]);
+        assert!(find("2", "persis").ends_with("use one of:\n  2b/peer::persist\n  2c/+peer::persist"));
+        assert!(find("2b", "+persist").contains("does not name one exercise"));
     }
 
     #[test]

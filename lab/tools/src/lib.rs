@@ -23,6 +23,8 @@ mod markers;
 mod mutation;
 #[cfg(feature = "full")]
 mod plain;
+#[cfg(feature = "full")]
+mod reference;
 mod release;
 #[cfg(feature = "full")]
 mod sandbox;

@@ -26,8 +26,11 @@ fn usage(target: &str, is_set: impl Fn(&str) -> bool) -> Option<(String, &'stati
         "hunt" => ("hunt $PROJECT --seed=$SEED --no-hints?HINTS=0 --out=$OUT".into(), "PROJECT=2a OUT=dir"),
         "test-hunt" => ("test-hunt --seed=$SEED --shrink?SHRINK --only=$ONLY".into(), ""),
         "upgrade" => (format!("upgrade $WORK {release}"), "WORK=../my-lab"),
+        "reference" => ("reference $WORK $EXERCISE --take?TAKE".into(), "WORK=../my-lab EXERCISE=peer::persist"),
         "blank" => (format!("blank --project=$PROJECT --and-later?LATER {help} --out=$OUT"), "PROJECT=3b OUT=dir"),
-        "handout" => (format!("handout --track=$TRACK {release} --language=$LANGUAGE {help} --out=$OUT"), "OUT=dir"),
+        "handout" => {
+            (format!("handout --track=$TRACK --from=$FROM {release} --language=$LANGUAGE {help} --out=$OUT"), "OUT=dir")
+        }
         "grade" => (format!("grade $SUBMISSION {grading}"), "SUBMISSION=dir OUT=dir"),
         "grade-class" => (format!("grade --class $DIR {grading}"), "DIR=dir OUT=dir"),
         "autograder" => (

@@ -23,6 +23,9 @@ pub const EDITION: u32 = 2;
 pub struct Stamp {
     /// The edition of the given code.
     pub edition: u32,
+    /// The first project to write, if the earlier ones are solved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// The last project of a partial handout.
     pub through: Option<String>,
     /// The number of a design handout's release.
@@ -53,9 +56,10 @@ impl Stamp {
 
     /// Stamps the guided handout that was just written to `out`.
     #[cfg(feature = "full")]
-    pub fn write(out: &Path, through: Option<&str>, full_detail: bool) -> Result<()> {
+    pub fn write(out: &Path, from: Option<&str>, through: Option<&str>, full_detail: bool) -> Result<()> {
         Self {
             edition: EDITION,
+            from: from.map(str::to_owned),
             through: through.map(str::to_owned),
             design: None,
             full_detail,
@@ -70,6 +74,7 @@ impl Stamp {
     pub fn write_design(out: &Path, release: usize) -> Result<()> {
         Self {
             edition: EDITION,
+            from: None,
             through: None,
             design: Some(release),
             full_detail: false,

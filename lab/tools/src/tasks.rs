@@ -49,6 +49,9 @@ pub enum Command {
         /// The track.
         #[arg(long, value_enum, default_value_t = Track::Guided)]
         track: Track,
+        /// Solve the guided projects before this project or group, so that students start with it.
+        #[arg(long, value_name = "PROJECT")]
+        from: Option<String>,
         /// Include only what the guided projects up to this project or group need, such as `2a` or `3b`.
         #[arg(long, value_name = "PROJECT")]
         through: Option<String>,
@@ -67,6 +70,16 @@ pub enum Command {
         /// The output directory, which must be new or empty.
         #[arg(long)]
         out: PathBuf,
+    },
+    /// Show a learner's code of an exercise and the reference, or replace it with the reference.
+    Reference {
+        /// The learner's handout.
+        work: PathBuf,
+        /// The name in the exercise's marker, or its last part. With a leading `+`, the addition to that exercise.
+        exercise: String,
+        /// Write the reference into the handout. The exercise then earns no points.
+        #[arg(long)]
+        take: bool,
     },
     /// Grade the exercises of a submission, in the edition of the handout that it was written against.
     Grade {
@@ -156,7 +169,7 @@ pub fn run(command: Command) -> Result<()> {
             handout::run_for_project(&project, and_later, &out, help)?;
             handout::tools::share().map(|()| print_next(&out))
         }
-        Command::Handout { track, through, release, language, no_hints, detail, out } => {
+        Command::Handout { track, from, through, release, language, no_hints, detail, out } => {
             let help = handout::Help::chosen(!no_hints, detail.as_deref())?;
             let refuse = |reason: &str| Err(Error::Usage(reason.to_owned()));
             let language = design::language::Language::named(&language)?;
@@ -166,8 +179,10 @@ pub fn run(command: Command) -> Result<()> {
                     refuse("RELEASE needs TRACK=design; the guided track takes THROUGH")
                 }
                 (Track::Guided, None) => {
-                    handout::run(&out, through.as_deref(), help).and_then(|_| handout::tools::share())
+                    handout::run(&out, handout::Span { from: from.as_deref(), through: through.as_deref() }, help)
+                        .and_then(|_| handout::tools::share())
                 }
+                (Track::Design, _) if from.is_some() => refuse("omit FROM: it is for the guided track"),
                 (Track::Design, _) if help.full_detail => {
                     refuse("omit DETAIL: only the guided track's chapters have it")
                 }
@@ -182,6 +197,9 @@ pub fn run(command: Command) -> Result<()> {
             }?;
             print_next(&out);
             Ok(())
+        }
+        Command::Reference { work, exercise, take } => {
+            crate::reference::run(&work, &exercise, take).map(|report| print!("{report}"))
         }
         Command::Grade { submission, class, selection, out } => match class {
             true => grade::class::all(&submission, &selection, &out).map(drop),

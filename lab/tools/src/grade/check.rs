@@ -45,7 +45,7 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     if !editions.recognise(&partial, || Ok(&partial))?.contains(&Edition::Partial) {
         return Err(Error::TestsFailed("without its stamp, a partial handout is not tried as one".to_owned()));
     }
-    Stamp::write(&partial, labs.projects.last().map(|it| it.id.as_str()), false)?;
+    Stamp::write(&partial, None, labs.projects.last().map(|it| it.id.as_str()), false)?;
     for release in RELEASES {
         let archive = tree::root().join(format!("tests/released/{release}/submission.tar.xz"));
         fs::copy(&archive, class.join(format!("released-{release}.tar.xz"))).map_err(at(&archive))?;

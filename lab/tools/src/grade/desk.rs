@@ -232,7 +232,8 @@ impl Desk {
         if let Some(refusal) = files.iter().find_map(|name| upload.refusals.get(*name)) {
             return Ok(Some(Err(refusal.clone())));
         }
-        let mut own = course.markers.regions().filter(|region| region.tag == tag_of(project));
+        let taken = submission.taken(theirs);
+        let mut own = course.markers.regions().filter(|it| it.tag == tag_of(project) && !taken.has(&it.name));
         if self.ids.is_empty() && !own.any(|region| submission.has_begun(region)) {
             return Ok(None);
         }
@@ -259,7 +260,7 @@ impl Desk {
             let other = self.run_view(view, edition, project, theirs)?;
             verdict = std::cmp::max_by_key(other, verdict, |it| it.as_ref().ok().map(|graded| graded.points));
         }
-        self.check_machine(edition, theirs, &verdict).map(|()| Some(verdict))
+        self.check_machine(edition, theirs, &verdict).map(|()| Some(verdict.map(|graded| graded.without(&taken))))
     }
 
     fn run_view(&self, view: &View, edition: Edition, project: &Project, theirs: &Project) -> Result<Verdict> {

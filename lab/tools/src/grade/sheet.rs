@@ -12,6 +12,7 @@ use super::answer;
 use crate::{
     error::Result,
     labs::Project,
+    markers::taken::Taken,
     scoring::Scoring,
     test_project::{
         Run,
@@ -168,6 +169,14 @@ impl Graded {
         let tested = self.tests.iter().zip(&complaints).map(|(test, it)| (test.name.as_str(), it.as_ref()));
         self.suspects = Symptoms::of(project, tree)?.rank(project, &tested.collect::<Vec<Tested>>());
         Ok(self)
+    }
+
+    /// The grade without the points that taken exercises forfeit.
+    pub fn without(mut self, taken: &Taken) -> Self {
+        self.tests.iter_mut().filter(|mark| taken.forfeits(&mark.name)).for_each(|mark| mark.points = 0);
+        self.points = self.tests.iter().map(|mark| mark.points).sum();
+        self.replaced.extend(taken.note());
+        self
     }
 
     /// Whether one of its tests passed. With scoring by harm, the points do not tell.

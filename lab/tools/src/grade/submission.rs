@@ -141,6 +141,12 @@ impl Submission {
         self.piece(region).is_some_and(|code| !code.is_stub())
     }
 
+    /// The steps of a project that were taken from the reference.
+    #[cfg(feature = "full")]
+    pub fn taken(&self, project: &crate::labs::Project) -> markers::taken::Taken {
+        markers::taken::Taken::of(project, self.pieces.values().map(|code| code.text.as_str()))
+    }
+
     /// Whether it has a field block, as no handout of version 0.1.2 or earlier has.
     #[cfg(feature = "full")]
     pub fn has_field_blocks(&self) -> bool {

@@ -56,7 +56,7 @@ fn the_instructors_edition_overrides_the_stamp() {
         (Some("1"), None, Edition::First),
     ] {
         let submission = tempfile::tempdir().unwrap();
-        Stamp::write(submission.path(), through, false).unwrap();
+        Stamp::write(submission.path(), None, through, false).unwrap();
         assert_eq!(
             editions(choice).recognise(submission.path(), || Ok(submission.path())).unwrap(),
             [edition],
@@ -86,7 +86,7 @@ fn edition_1_can_be_the_instructors_own_commit() {
 fn a_full_handout_grades_a_partial_one_in_its_own_code() {
     let directory = tempfile::tempdir().unwrap();
     let handout = directory.path();
-    Stamp::write(handout, Some("2ac"), false).unwrap();
+    Stamp::write(handout, None, Some("2ac"), false).unwrap();
     assert_eq!(Editions::new(handout, None).unwrap().recognise(handout, || Ok(handout)).unwrap(), [Edition::Full]);
     assert!(Editions::new(handout, Some("2-partial")).is_err());
 }
@@ -107,7 +107,7 @@ fn a_submission_cannot_bypass_the_instructors_changes_unnoticed() {
 fn the_stamp_does_not_decide_which_projects_count() {
     let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     begin_4a(&class.path().join("ada"));
-    Stamp::write(&class.path().join("ada"), Some("2ac"), false).unwrap();
+    Stamp::write(&class.path().join("ada"), None, Some("2ac"), false).unwrap();
     let sheets = class::all(class.path(), &Selection::new(Vec::new(), Some("2-full")), out.path()).unwrap();
     assert_eq!(Vec::from_iter(sheets[0].projects.iter().map(|it| &it.id)), ["4a"]);
     assert_eq!(sheets[0].edition.as_deref(), Some("2"));
@@ -302,7 +302,7 @@ fn a_batch_call_costs_its_exercise_only_in_project_1_and_only_if_the_stamp_bans_
         tree::write(&root.join(stamp::FILE), r#"{"edition": 2, "through": null, "files": {}}"#).unwrap();
         assert_eq!(graded("1", &call, ""), (0, vec![]), "an earlier stamp");
 
-        Stamp::write(root, None, false).unwrap();
+        Stamp::write(root, None, None, false).unwrap();
         let line = file.regions[0].begin + 2;
         let note = format!("{name}:{line}: {exercise} counts as unwritten; write it without `batch_{command}`");
         assert_eq!(graded("1", &call, ""), (1, vec![note]));

@@ -6,6 +6,7 @@
 use std::{fs, path::Path};
 
 use super::{
+    Span,
     changes::Changes,
     partial::{self, Releases},
 };
@@ -51,7 +52,8 @@ pub fn run(releases: &[String]) -> Result<()> {
         let through = Some(name.as_str()).filter(|it| *it != FULL);
         let projects = through.map_or(Ok(&labs.projects[..]), |it| partial::projects(&labs, it))?;
         tree::remove(&release)?;
-        let size = super::run(if solved == 0 { &work } else { &release }, through, super::Help::DEFAULT)?;
+        let size =
+            super::run(if solved == 0 { &work } else { &release }, Span { from: None, through }, super::Help::DEFAULT)?;
         let limit = through.and(projects.last()).and_then(|last| limits.get(&last.id));
         if let Some(limit) = limit.filter(|limit| size.written > **limit) {
             return Err(Error::TestsFailed(format!("release {name} exceeds its limit of {limit} lines")));

@@ -4,6 +4,7 @@
 //!
 //! | file | what it holds |
 //! |---|---|
+//! | `additions.rs` | solved exercises without the additions of later steps |
 //! | `partial.rs` | the files of a partial handout |
 //! | `conditions.rs`, `modules.rs`, `ungraded.rs` | remove marked code, later modules and ungraded tests from it |
 //! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
@@ -13,8 +14,9 @@
 //! | `tools.rs` | shares the compiled tools with the handout |
 //! | `check.rs` | `make check-handouts` |
 //!
-//! Invariants: no copy of a solution remains anywhere, and the same tree gives the same files.
+//! Invariants: no copy of a stub's solution remains anywhere, and the same tree gives the same files.
 
+pub mod additions;
 mod changes;
 pub mod check;
 pub mod conditions;
@@ -34,6 +36,7 @@ pub mod workflow;
 
 use std::{collections::BTreeSet, fs, path::Path};
 
+use self::additions::Addition;
 use crate::{
     design,
     error::{Error, Result, at},
@@ -41,7 +44,7 @@ use crate::{
     hints::{self, companion},
     hunt,
     labs::{Labs, Project},
-    markers::{Markers, blank, renamed, tag_of},
+    markers::{Marked, Markers, Region, blank, renamed, tag_of, taken},
     release::FULL,
     snapshot::Snapshot,
     stamp::Stamp,
@@ -92,17 +95,53 @@ impl Size {
     }
 }
 
-/// Writes the full handout, or the release `through` a project, into the directory `out`, which must be new or empty.
-pub fn run(out: &Path, through: Option<&str>, help: Help) -> Result<Size> {
-    let (size, summary) = generate(out, through, help)?;
+/// The projects of a handout, each named by a project or a group.
+#[derive(Clone, Copy, Default)]
+pub struct Span<'a> {
+    /// The first one to write. The earlier ones are solved, and marked as taken.
+    pub from: Option<&'a str>,
+    /// The last one of a partial handout.
+    pub through: Option<&'a str>,
+}
+
+/// The projects of a handout, as those of `labs.toml`.
+#[derive(Clone, Copy)]
+struct Contents<'a> {
+    /// Their exercises are stubs, and their additions are left out.
+    blank: &'a [Project],
+    /// Their exercises are marked as taken.
+    taken: &'a [Project],
+    /// All projects of a partial handout.
+    release: Option<&'a [Project]>,
+}
+
+impl<'a> Contents<'a> {
+    fn of(labs: &'a Labs, Span { from, through }: Span) -> Result<Self> {
+        let through = through.filter(|it| !it.eq_ignore_ascii_case(FULL));
+        let release = through.map(|it| partial::projects(labs, it)).transpose()?;
+        let first = from.map(|it| partial::first_of(labs, it)).transpose()?.unwrap_or_default();
+        if release.is_some_and(|release| release.len() <= first) {
+            let (from, through) = (from.unwrap_or_default(), through.unwrap_or_default());
+            return Err(Error::Usage(format!(
+                "FROM={from} comes after THROUGH={through}; use THROUGH={from} or later"
+            )));
+        }
+        let (taken, blank) = labs.projects.split_at(first);
+        Ok(Self { blank, taken, release })
+    }
+}
+
+/// Writes a handout into the directory `out`, which must be new or empty.
+pub fn run(out: &Path, span: Span, help: Help) -> Result<Size> {
+    let (size, summary) = generate(out, span, help)?;
     println!("{summary}");
     Ok(size)
 }
 
 /// Like [`run`], but returns the summary instead of printing it.
-pub fn generate(out: &Path, through: Option<&str>, help: Help) -> Result<(Size, String)> {
-    let (labs, through) = (Labs::load()?, through.filter(|it| !it.eq_ignore_ascii_case(FULL)));
-    write(&labs, &labs.projects, through.map(|it| partial::projects(&labs, it)).transpose()?, help, out)
+pub fn generate(out: &Path, span: Span, help: Help) -> Result<(Size, String)> {
+    let labs = Labs::load()?;
+    write(&labs, Contents::of(&labs, span)?, help, out)
 }
 
 /// Writes the full handout with the solution of all projects except `id` and, with `and_later`, those after it.
@@ -111,19 +150,13 @@ pub fn run_for_project(id: &str, and_later: bool, out: &Path, help: Help) -> Res
     labs.project(id)?;
     let first = labs.projects.iter().position(|project| project.id == id).unwrap_or_default();
     let blank = if and_later { &labs.projects[first..] } else { &labs.projects[first..=first] };
-    write(&labs, blank, None, help, out).map(|(_, summary)| println!("{summary}"))
+    write(&labs, Contents { blank, taken: &[], release: None }, help, out).map(|(_, summary)| println!("{summary}"))
 }
 
-/// Writes a handout in which the exercises of `blank` are stubs. A partial one has only the projects of `release`.
-fn write(
-    labs: &Labs,
-    blank: &[Project],
-    release: Option<&[Project]>,
-    help: Help,
-    out: &Path,
-) -> Result<(Size, String)> {
+fn write(labs: &Labs, contents: Contents, help: Help, out: &Path) -> Result<(Size, String)> {
+    let Contents { blank, taken, release } = contents;
     subset::must_be_empty(out)?;
-    let (files, markers) = with_stubs(labs, blank, release, help)?;
+    let (files, markers) = with_stubs(labs, contents, help)?;
     files.write(out)?;
     subset::prune_lock_file(out)?;
     let lock = fs::read_to_string(out.join("Cargo.lock")).map_err(at(out.join("Cargo.lock")))?;
@@ -131,12 +164,13 @@ fn write(
     if release.is_some() {
         subset::format(out)?;
     }
-    let projects = release.unwrap_or(blank);
+    let projects = release.map_or(blank, |release| &release[taken.len()..]);
     hunt::source::hand_out(out, labs, release.unwrap_or(&labs.projects), help.hints)?;
     tree::write(&out.join(tools::VERSION), &(tools::version()? + "\n"))?;
     given::record(out)?;
     workflow::write(out, projects, workflow::RUST_CACHE)?;
-    Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()), help.full_detail)?;
+    let (from, through) = (blank.first().filter(|_| !taken.is_empty()), release.and_then(<[_]>::last));
+    Stamp::write(out, from.map(|it| it.id.as_str()), through.map(|it| it.id.as_str()), help.full_detail)?;
 
     let tags: Vec<String> = projects.iter().map(tag_of).collect();
     let stubs = markers.regions().filter(|region| tags.contains(&region.tag)).count();
@@ -146,17 +180,47 @@ fn write(
 }
 
 /// The files of such a handout, before formatting, and their exercises.
-fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>, help: Help) -> Result<(Snapshot, Markers)> {
-    let mut files = cut_to_release(without_withheld(labs, help)?, labs, release)?;
+fn with_stubs(labs: &Labs, contents: Contents, help: Help) -> Result<(Snapshot, Markers)> {
+    let mut files = cut_to_release(without_withheld(labs, help)?, labs, contents.release)?;
     let earlier_names = renamed::extract(&mut files.texts);
     files.texts.entry(renamed::FILE.to_owned()).or_insert(earlier_names);
     let (_, markers) = files.course()?;
-    let blanked = |projects: &[Project]| {
-        let tags: Vec<String> = projects.iter().map(tag_of).collect();
-        files.filled(&markers, |_| "", |file, region| tags.contains(&region.tag).then(|| blank::todo(file, region)))
+    let all_stubs = files.filled(&markers, |_| "", |file, it| it.is_exercise().then(|| blank::todo(file, it)));
+    let places = leaks::find(&all_stubs, &Markers::load(labs)?);
+    if !places.is_empty() {
+        return Err(Error::Leaks { places });
+    }
+    if contents.blank.len() == labs.projects.len() {
+        return Ok((all_stubs, markers));
+    }
+    let is_in = |projects: &[Project], tag: &str| projects.iter().any(|project| tag_of(project) == tag);
+    let additions = additions::load(&markers)?;
+    let piece = |file: &Marked, region: &Region| {
+        if is_in(contents.blank, &region.tag) {
+            return Some(blank::todo(file, region));
+        }
+        let addition = additions.iter().find(|it| it.extends(region));
+        let (mut code, mut steps) = (file.piece(region), vec![format!("{} {}", region.tag, region.name)]);
+        match addition {
+            Some(addition) if is_in(contents.blank, &addition.tag) => code = addition.before.clone(),
+            _ => steps.extend(addition.map(Addition::step)),
+        }
+        steps.retain(|_| is_in(contents.taken, &region.tag));
+        Some(steps.iter().fold(code, |code, step| taken::marked(&code, step)))
     };
-    let places = leaks::find(&blanked(&labs.projects), &Markers::load(labs)?);
-    if places.is_empty() { Ok((blanked(blank), markers)) } else { Err(Error::Leaks { places }) }
+    let mut files = files.filled(&markers, |_| "", piece);
+    files.edit("README.md", |readme| Ok(starting_with(readme, &contents.blank[0])))?;
+    Ok((files, markers))
+}
+
+/// The README of a handout in which the projects before `first` are solved.
+fn starting_with(readme: &str, first: &Project) -> String {
+    let (Some(chapter), tag) = (&first.chapter, tag_of(first)) else { return readme.to_owned() };
+    let solved = if first.id == "1" { "" } else { " The earlier projects are solved." };
+    readme
+        .replace("[project 1](docs/lab/1-storage.md).**", &format!("[project {tag}]({chapter}).**{solved}"))
+        .replace("project 1's", &format!("project {tag}'s"))
+        .replace("make test-project1\n", &format!("make {}\n", first.make_target()))
 }
 
 /// The files of the full handout or of a release, with the solution still in the exercises.

@@ -79,6 +79,12 @@ pub fn projects<'a>(labs: &'a Labs, through: &str) -> Result<&'a [Project]> {
     Ok(&labs.projects[..=last.ok_or_else(|| Error::UnknownProject { id: through.to_owned(), known: known() })?])
 }
 
+/// The position of the project `from`, or of the first project of that group.
+pub fn first_of(labs: &Labs, from: &str) -> Result<usize> {
+    let up_to_last = projects(labs, from)?;
+    Ok(up_to_last.iter().take_while(|project| !project.id.starts_with(&from.to_lowercase())).count())
+}
+
 /// Reduces `files`, the full handout with its solution, to the release of `projects`.
 pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result<()> {
     let (releases, later) = (Releases::load()?, &labs.projects[projects.len()..]);

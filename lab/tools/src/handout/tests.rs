@@ -80,8 +80,8 @@ fn three_lines_of_a_piece_are_found_in_a_patch_too() {
 
 /// Generates a handout, which fails if it leaks, and checks that all its exercises are stubs.
 fn handout(labs: &Labs, release: Option<&[Project]>) -> Snapshot {
-    let (files, markers) =
-        with_stubs(labs, &labs.projects, release, Help::DEFAULT).unwrap_or_else(|error| panic!("{error}"));
+    let (files, markers) = with_stubs(labs, Contents { blank: &labs.projects, taken: &[], release }, Help::DEFAULT)
+        .unwrap_or_else(|error| panic!("{error}"));
     let pieces: BTreeMap<_, _> = markers.names().flat_map(|name| pieces_of(&files.texts[name])).collect();
     assert!(pieces.iter().all(|((tag, name), code)| is_stub(tag, name, code)));
     let tags: Vec<String> = release.unwrap_or(&labs.projects).iter().map(tag_of).collect();
@@ -193,4 +193,45 @@ fn the_workflows_scripts_pass_their_tests() {
     let script = tree::root().join("lab/github/tests/test_points.py");
     let output = tree::command("python3").arg(script).output().expect("python3 is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn a_handout_from_a_later_project_has_the_earlier_ones_taken_and_their_additions_unwritten() {
+    let labs = Labs::load().unwrap();
+    let contents = Contents::of(&labs, Span { from: Some("2C"), through: Some("2c") }).unwrap();
+    let (files, markers) = with_stubs(&labs, contents, Help::DEFAULT).unwrap();
+    let pieces: BTreeMap<_, _> = markers.names().flat_map(|name| pieces_of(&files.texts[name])).collect();
+    for project in contents.taken {
+        let taken = taken::Taken::of(project, pieces.values().map(String::as_str));
+        assert!(project.tests.iter().all(|test| taken.forfeits(&test.name)), "project {} earns points", project.id);
+    }
+    for ((tag, name), code) in pieces.iter().filter(|((tag, _), _)| tag != crate::markers::FIELDS) {
+        assert_eq!(is_stub(tag, name, code), tag.as_str() > "2B", "{tag} {name}");
+        assert!(!["send_snapshot(", "begin_restore(", "removed_by"].iter().any(|it| code.contains(it)), "{code}");
+    }
+    let readme = &files.texts["README.md"];
+    assert!(
+        readme.contains("start [project 2C](docs/lab/2c-snapshots.md)") && !readme.contains("project 1"),
+        "{readme}"
+    );
+    let backwards = Contents::of(&labs, Span { from: Some("3"), through: Some("2c") }).err().unwrap();
+    assert!(backwards.to_string().contains("use THROUGH=3 or later"), "{backwards}");
+}
+
+#[test]
+fn a_variable_that_a_target_does_not_take_is_an_error() {
+    for (makefile, line, is_accepted) in [
+        ("Makefile", "blank PROJECT=2b LATER=1 THROUGH=4 OUT=x", false),
+        ("Makefile", "handout FORM=2b OUT=x", false),
+        ("Makefile", "handout FROM=2b OUT=x CARGO_BUILD_JOBS=1", true),
+        ("Makefile", "handout progress OUT=x", true),
+        ("lab/partial/Makefile", "watch PROJECTS=2b", false),
+        ("lab/design/handout/Makefile", "watch PROJECTS=design-raft", false),
+    ] {
+        let mut make = tree::command("make");
+        make.current_dir(tree::root()).env_remove("MAKEFLAGS").env_remove("MAKELEVEL");
+        let output = make.args(["--dry-run", "-f", makefile]).args(line.split(' ')).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!([output.status.success(), !errors.contains("*** omit ")], [is_accepted; 2], "{line}: {errors}");
+    }
 }

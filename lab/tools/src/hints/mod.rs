@@ -11,8 +11,8 @@ use serde::Deserialize;
 
 use crate::{
     error::{Error, Result, at},
-    labs::Labs,
-    markers::{Markers, Region},
+    labs::{Labs, StepKind},
+    markers::{Markers, Region, tag_of},
     tree,
 };
 
@@ -34,10 +34,14 @@ struct Hints {
 
 /// Prints the contract of an exercise and its hints up to `step`.
 pub fn show(wanted: &str, step: usize) -> Result<()> {
-    let markers = Markers::load(&Labs::load()?)?;
+    let labs = Labs::load()?;
+    let markers = Markers::load(&labs)?;
+    if wanted.contains('+') {
+        return show_addition(&labs, &markers, wanted);
+    }
     let (file, exercise) = find(&markers, wanted)?;
     println!("{} {}, in {file}:{}\n\nContract: {}", exercise.tag, exercise.name, exercise.begin + 1, exercise.hint);
-    if let Some(page) = specification(exercise)? {
+    if let Some(page) = specification(&exercise.tag.to_lowercase(), &exercise.name)? {
         println!("Specification: {page}");
     }
     let Some(steps) = steps(exercise)? else {
@@ -49,6 +53,22 @@ pub fn show(wanted: &str, step: usize) -> Result<()> {
     }
     if step < steps.len() {
         println!("\nFor the next one: make hint EXERCISE={wanted} STEP={}", step + 1);
+    }
+    Ok(())
+}
+
+/// Prints where an addition goes, and its only hint.
+fn show_addition(labs: &Labs, markers: &Markers, wanted: &str) -> Result<()> {
+    let (project, step) = Labs::step(&Vec::from_iter(&labs.projects), wanted)?;
+    for (file, marked) in markers.iter() {
+        for exercise in marked.regions.iter().filter(|it| project.edits(step, it)) {
+            println!("{} adds to {}, in {file}:{}", tag_of(project), exercise.name, exercise.begin + 1);
+        }
+    }
+    specification(&project.id, step)?.iter().for_each(|page| println!("Specification: {page}"));
+    match algorithm(&project.id, step)? {
+        Some(hint) => println!("\nHint 1 of 1: {}", hint.trim()),
+        None => println!("\nThis handout has no further hints."),
     }
     Ok(())
 }
@@ -93,25 +113,31 @@ fn steps(exercise: &Region) -> Result<Option<Vec<String>>> {
     }
     let all = tree::read_toml::<HintsFile>(&name)?.exercise;
     let Some(hints) = all.into_iter().find(|hints| hints.name == exercise.name) else { return Ok(None) };
-    Ok(Some([hints.steps, algorithms(exercise)?].concat()))
+    Ok(Some(hints.steps.into_iter().chain(algorithm(&exercise.tag.to_lowercase(), &exercise.name)?).collect()))
 }
 
-/// The exercise's section in a companion, and then what later projects add to it.
-fn algorithms(exercise: &Region) -> Result<Vec<String>> {
-    let (quoted, mut steps) = (format!("`{}`", exercise.name), Vec::new());
-    for (project, page) in pages(DIRECTORY)? {
-        let (wanted, title) = match exercise.tag.to_lowercase().starts_with(&project) {
-            true => (format!("# {quoted}"), "The algorithm".to_owned()),
-            false => (format!("# Addition to {quoted}"), format!("What project {} adds", project.to_uppercase())),
-        };
+/// The section of a project's step in a companion.
+fn algorithm(id: &str, step: &str) -> Result<Option<String>> {
+    if !tree::root().join(DIRECTORY).exists() {
+        return Ok(None);
+    }
+    for (_, page) in pages(DIRECTORY)?.into_iter().filter(|(project, _)| id.starts_with(project)) {
         for section in companion::sections(&fs::read_to_string(tree::root().join(&page)).map_err(at(&page))?) {
-            let (heading, text) = companion::parts(&section);
-            if heading.ends_with(&wanted) && !text.is_empty() {
-                steps.push(format!("{title}, from {page}:\n\n{}", text.replace("](../../", "](")));
+            let (title, text) = companion::parts(&section);
+            if title.ends_with(&format!("# {}", heading(step))) && !text.is_empty() {
+                return Ok(Some(format!("The algorithm, from {page}:\n\n{}", text.replace("](../../", "]("))));
             }
         }
     }
-    Ok(steps)
+    Ok(None)
+}
+
+/// The title of a step's section, in a chapter and in its companion.
+pub fn heading(step: &str) -> String {
+    match StepKind::of(step) {
+        StepKind::Addition(name) => format!("Addition to `{name}`"),
+        StepKind::Exercise(name) | StepKind::Checkpoint(name) => format!("`{name}`"),
+    }
 }
 
 /// The project or group and the path of each chapter or companion in a directory, in order.
@@ -125,12 +151,14 @@ fn pages(directory: &str) -> Result<Vec<(String, String)>> {
     Ok(pages)
 }
 
-/// The page and line of the heading that names the exercise, in a chapter of its project.
-pub fn specification(exercise: &Region) -> Result<Option<String>> {
-    let (tag, quoted) = (exercise.tag.to_lowercase(), format!("`{}`", exercise.name));
-    for (_, page) in pages("docs/lab/")?.into_iter().filter(|(project, _)| tag.starts_with(project)) {
+/// The page and line of a step's heading, in a chapter of the project with this id.
+pub fn specification(id: &str, step: &str) -> Result<Option<String>> {
+    let is_wanted = |line: &str| {
+        line.starts_with('#') && line.contains(&heading(step)) && line.contains("Addition to") == step.starts_with('+')
+    };
+    for (_, page) in pages("docs/lab/")?.into_iter().filter(|(project, _)| id.starts_with(project)) {
         let text = fs::read_to_string(tree::root().join(&page)).map_err(at(&page))?;
-        if let Some(index) = text.lines().position(|line| line.starts_with('#') && line.contains(&quoted)) {
+        if let Some(index) = text.lines().position(is_wanted) {
             return Ok(Some(format!("{page}:{}", index + 1)));
         }
     }

@@ -10,10 +10,22 @@ fn markers() -> Markers {
 fn every_exercise_has_a_specification_and_hints_in_steps() {
     let markers = markers();
     let is_taught = |exercise: &&Region| {
-        specification(exercise).unwrap().is_some() && steps(exercise).unwrap().is_some_and(|steps| steps.len() >= 2)
+        specification(&exercise.tag.to_lowercase(), &exercise.name).unwrap().is_some()
+            && steps(exercise).unwrap().is_some_and(|steps| steps.len() >= 2)
     };
     let untaught: Vec<_> = markers.regions().filter(|it| !is_taught(it)).map(|it| (&it.tag, &it.name)).collect();
     assert_eq!(untaught, []);
+}
+
+#[test]
+fn every_addition_has_a_specification_and_a_hint() {
+    let labs = Labs::load().unwrap();
+    let steps = labs.projects.iter().flat_map(|project| project.exercises.iter().map(|step| (&project.id, step)));
+    let additions = Vec::from_iter(steps.filter(|(_, step)| step.starts_with('+')));
+    assert!(!additions.is_empty());
+    for (id, step) in additions {
+        assert!(specification(id, step).unwrap().is_some() && algorithm(id, step).unwrap().is_some(), "{id}/{step}");
+    }
 }
 
 #[test]
@@ -41,14 +53,10 @@ fn every_exercise_of_a_companion_is_in_its_chapter_and_ends_the_hints() {
             let Some(name) = title.strip_prefix('`').and_then(|it| it.strip_suffix('`')) else { continue };
             assert!(chapter.lines().any(|line| line == heading), "the chapter of {page} lacks {heading}");
             let is_last = |exercise: &Region| {
-                let steps = steps(exercise).unwrap().unwrap();
-                let at = steps.iter().position(|it| it.ends_with(&text.replace("](../../", "](")));
-                at.is_some_and(|at| steps[at + 1..].iter().all(|it| it.starts_with("What project")))
+                steps(exercise).unwrap().unwrap().last().unwrap().ends_with(&text.replace("](../../", "]("))
             };
-            assert!(
-                text.is_empty() || markers.regions().filter(|it| it.name == name).any(is_last),
-                "{page}: {name} is not a last hint"
-            );
+            let is_shown = heading.contains("Addition") || markers.regions().filter(|it| it.name == name).any(is_last);
+            assert!(text.is_empty() || is_shown, "{page}: {name} is not a last hint");
             checked += 1;
         }
     }

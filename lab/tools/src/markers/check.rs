@@ -32,7 +32,7 @@ pub fn run(ids: &[String], earlier: Option<&[String]>) -> Result<()> {
     let runner = Runner::in_scratch(&scratch)?;
     compile_stubs(&runner, &markers, &Vec::from_iter(labs.projects.iter().filter(is_chosen)))?;
     let reference = plain::reference(&markers);
-    switches::write(&runner, &markers, [&reference; 2], &[])?;
+    switches::write(&runner, &markers, [&reference; 2], &[], &[])?;
     let run_without = |project: &Project, blank: &[&Project]| {
         let (variable, stubs) = switches::stubs(markers.regions().filter(|region| is_in(blank, region)));
         run_tests(switches::set(find(&runner, project)?.iter(), &[(variable, &stubs)], true), project.limit())

@@ -19,6 +19,7 @@ use std::{collections::BTreeMap, fs};
 use self::mistakes::Mistakes;
 use crate::{
     error::{Error, Result, at},
+    handout::additions,
     labs::Labs,
     markers::{FIELDS, Markers, Region, pieces_of},
     test_project::{Runner, find, find_in},
@@ -41,16 +42,19 @@ pub fn check_mistakes(ids: &[String], is_quick: bool) -> Result<()> {
     let markers = Markers::load(&labs)?;
     let (reference, second) = solutions(&markers)?;
     let mistakes = Mistakes::load(&reference, &second)?;
-    switches::write(&runner, &markers, [&reference, &second], &Vec::from_iter(mistakes.all()))?;
+    let additions = additions::load(&markers)?;
+    switches::write(&runner, &markers, [&reference, &second], &Vec::from_iter(mistakes.all()), &additions)?;
     let mut problems = Vec::new();
     for project in labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id)) {
         println!("project {}: {}", project.id, project.title);
         let unit_tests = find_in(&runner, project, &project.stages(false)[0])?;
-        problems.extend(steps::problems(&labs, &markers, project, &unit_tests)?);
+        problems.extend(steps::problems(&labs, project, &unit_tests)?);
         problems.extend(mistakes.uncovered_clauses(&markers, project));
         problems.extend(mistakes.undetected_by_their_test(project, &unit_tests)?);
         if !is_quick {
-            problems.extend(mistakes.tabulate_typical(project, &find(&runner, project)?)?);
+            let tests = find(&runner, project)?;
+            problems.extend(steps::cluster_problems(&labs, project, &tests)?);
+            problems.extend(mistakes.tabulate_typical(project, &tests)?);
         }
     }
     if problems.is_empty() {
@@ -111,11 +115,16 @@ mod tests {
         let mistakes = Mistakes::load(&reference, &second).unwrap_or_else(|error| panic!("{error}"));
         for project in &labs.projects {
             let own = markers.regions().filter(|it| it.tag.eq_ignore_ascii_case(&project.id));
-            let names = BTreeSet::from_iter(own.map(|it| it.name.as_str()));
-            assert_eq!(BTreeSet::from_iter(project.exercises.iter().map(String::as_str)), names);
-            assert_eq!(BTreeSet::from_iter(project.tests.iter().map(|it| project.step_of(it))), names);
-            // A handout has no mistakes.
+            let steps = BTreeSet::from_iter(project.exercises.iter().map(String::as_str));
+            let exercises = steps.iter().copied().filter(|step| !step.starts_with(['+', '@']));
+            assert_eq!(BTreeSet::from_iter(exercises), own.map(|it| it.name.as_str()).collect());
+            assert_eq!(BTreeSet::from_iter(project.tests.iter().map(|it| project.step_of(it))), steps);
+            // A handout has neither mistakes nor additions.
             if !crate::student::is_handout(tree::root()) {
+                let tag = crate::markers::tag_of(project);
+                let listed = steps.iter().filter(|step| step.starts_with('+')).map(|step| format!("{tag} {step}"));
+                let added = additions::load(&markers).unwrap().into_iter().filter(|it| it.tag == tag);
+                assert_eq!(BTreeSet::from_iter(added.map(|it| it.step())), listed.collect());
                 assert_eq!(mistakes.uncovered_clauses(&markers, project), Vec::<String>::new());
             }
         }

@@ -5,6 +5,7 @@ use super::{Pieces, key, mistakes::Mistake};
 use crate::{
     bugs::switch::{Version, select, value_of},
     error::Result,
+    handout::additions::Addition,
     markers::{Markers, Region},
     snapshot::Snapshot,
     test_project::{Program, Runner},
@@ -12,8 +13,8 @@ use crate::{
 
 /// If not empty, selects the tree's solution.
 const REFERENCE: &str = "REFERENCE";
-/// The exercises that are stubs, as in `2AB log::maybe_append`, separated by commas.
-const STUBS: &str = "STUBS";
+/// The unwritten steps, as in `2AB log::maybe_append` or `2C +peer::persist`, separated by commas.
+pub const STUBS: &str = "STUBS";
 
 /// Writes the runner's copy of the tree, with each exercise as a switch between its versions.
 pub fn write(
@@ -21,10 +22,14 @@ pub fn write(
     markers: &Markers,
     [reference, second]: [&Pieces; 2],
     mistakes: &[&Mistake],
+    additions: &[Addition],
 ) -> Result<()> {
-    let switch = |key @ (tag, name): &(String, String)| {
-        let is_stub = format!("{}.split(',').any(|it| it == \"{tag} {name}\")", value_of(STUBS));
-        let mut versions = vec![Version { condition: is_stub, code: format!("todo!(\"{tag}: {name}\")") }];
+    let is_unwritten = |step: &str| format!("{}.split(',').any(|it| it == \"{step}\")", value_of(STUBS));
+    let switch = |region @ Region { tag, name, .. }: &Region| {
+        let (key, stub) = (&key(region), format!("todo!(\"{tag}: {name}\")"));
+        let mut versions = vec![Version { condition: is_unwritten(&format!("{tag} {name}")), code: stub }];
+        let added = additions.iter().filter(|it| it.extends(region));
+        versions.extend(added.map(|it| Version { condition: is_unwritten(&it.step()), code: it.before.clone() }));
         versions.extend(mistakes.iter().filter_map(|it| Some(Version::of_bug(&it.bug.name, it.edited.get(key)?))));
         if reference[key] != second[key] {
             let condition = format!("!{}.is_empty()", value_of(REFERENCE));
@@ -32,7 +37,7 @@ pub fn write(
         }
         select(&versions, &second[key])
     };
-    let piece = |_: &_, region: &Region| second.contains_key(&key(region)).then(|| switch(&key(region)));
+    let piece = |_: &_, region: &Region| second.contains_key(&key(region)).then(|| switch(region));
     Snapshot::of_tree()?.filled(markers, |_| "", piece).write(runner.folder())
 }
 

@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 pub use self::summary::{Cause, Class, Effect, SUMMARY, Summary};
-use crate::labs::Test;
+use crate::{labs::Test, markers::taken::Taken};
 
 /// The percentage of the project that a solution with a breach of safety can earn.
 pub const MOST_IF_UNSAFE: u32 = 85;
@@ -122,6 +122,13 @@ impl<'a> Score<'a> {
             score.spread(0, score.charges[0].cost + excess, &Vec::from_iter(0..score.entries.len()));
         }
         score
+    }
+
+    /// The score without the points that taken exercises forfeit.
+    pub fn without(mut self, taken: &Taken) -> Self {
+        let forfeited = self.entries.iter().zip(&mut self.points).filter(|(it, _)| taken.forfeits(&it.test.name));
+        forfeited.for_each(|(_, points)| *points = 0);
+        self
     }
 
     pub fn total(&self) -> u32 {

@@ -38,7 +38,7 @@ use crate::{
         submission::{Submission, decode},
     },
     labs::{Labs, Project},
-    markers::{Markers, is_stub, tag_of},
+    markers::{Markers, is_stub, pieces_of, tag_of, taken::Taken},
     stamp::Stamp,
     tree,
 };
@@ -137,7 +137,7 @@ impl<'a> Lab<'a> {
         self.given.contains_key("Cargo.toml")
     }
 
-    /// The projects that the student writes. `make blank` hands out the others with their solution.
+    /// The projects that the student writes. `FROM` and `make blank` hand out the others with their solution.
     fn projects(&self) -> Vec<&'a Project> {
         let pieces = self.markers.files().flat_map(|file| file.regions.iter().map(move |it| (it, file.piece(it))));
         let open = Vec::from_iter(pieces.filter(|(it, code)| is_stub(&it.tag, &it.name, code)).map(|(it, _)| &it.tag));
@@ -146,6 +146,13 @@ impl<'a> Lab<'a> {
 
     fn submission(&self) -> Submission {
         Submission::read(&self.root, &self.markers)
+    }
+
+    /// The steps of a project that were taken from the reference.
+    pub fn taken(&self, project: &Project) -> Taken {
+        let files = self.markers.iter().filter(|(_, file)| file.regions.iter().any(|it| project.owns(it)));
+        let pieces = Vec::from_iter(files.flat_map(|(name, _)| pieces_of(&self.read(name))));
+        Taken::of(project, pieces.iter().map(|(_, code)| code.as_str()))
     }
 
     /// The text of a file as it is now; empty if it is missing.

@@ -7,8 +7,8 @@ use crate::{
     error::Result,
     grade::submission::Submission,
     hints,
-    labs::{Project, Test},
-    markers::{Region, tag_of},
+    labs::{Project, StepKind, Test},
+    markers::Region,
     release,
 };
 
@@ -16,19 +16,22 @@ use crate::{
 pub const WATCHED: &str = "TINYKV_WATCHED";
 
 /// What a student can run after a project, and what it shows.
-const OFFERS: [(&str, &str, &str); 9] = [
+const OFFERS: [(&str, &str, &str); 12] = [
     ("1", "store-shell", "put, get and scan on your store"),
     ("2aa", "playground", "watch your nodes elect a leader"),
     ("2ab", "playground", "in scenario 2AB, watch your leader repair a log"),
     ("2ac", "check-contract", "find the bugs in your Raft that would surface in 2B"),
-    ("2b", "playground", "follow a write through your stores"),
+    ("2b", "playground", "in scenario 2B, follow a write through its stages"),
+    ("2c", "playground", "in scenario 2C, compact a log and watch a snapshot bring a follower back"),
     ("2c", "check-contract", "check your Raft again, now with snapshots"),
     ("3a", "check-contract", "check your Raft again, now with conf changes"),
+    ("3b", "playground", "in scenario 3B, move a replica and split a region under writes"),
     ("3c", "playground", "in scenario 3C, add a store and watch your scheduler fill it"),
     ("4b", "txn-shell", "step two transactions through each other"),
+    ("4c", "txn-shell", "crash a transfer between its two phases, and let a reader resolve it"),
 ];
 
-/// An exercise, a milestone, or a run of a whole project.
+/// A step of a guided project, a milestone, or a run of a whole project.
 pub struct Step<'a> {
     pub project: &'a Project,
     /// The arguments of make that test it.
@@ -81,24 +84,39 @@ fn next_exercise<'a>(
     results: &Results,
 ) -> Result<Option<Step<'a>>> {
     let regions = lab.markers.iter().flat_map(|(name, file)| file.regions.iter().map(move |it| (name, it)));
-    let own: Vec<(&str, &Region)> = regions.filter(|(_, it)| it.tag == tag_of(project)).collect();
+    let own: Vec<(&str, &Region)> = regions.filter(|(_, it)| project.owns(it)).collect();
     let stubs = Vec::from_iter(own.iter().map(|(_, it)| *it).filter(|it| !submission.has_begun(it)));
     // A student's design may call a later exercise. Such a test waits until that is written.
     let is_settled =
         |test: &&Test| results.passed(test) == Some(true) || stubs.iter().any(|it| results.has_reached(test, it));
-    for (number, name) in (1..).zip(&project.exercises) {
-        let Some(&(file, region)) = own.iter().find(|(_, it)| it.name == *name) else { continue };
-        let is_stub = stubs.contains(&region);
-        if is_stub || !project.tests_of(name).iter().all(is_settled) {
-            let line = submission.piece(region).map_or(region.begin + 1, |code| code.line);
-            let mut details = vec![("edit", format!("{file}:{line}"))];
-            details.extend(hints::specification(region)?.map(|page| ("read", format!("{page}, section {name}"))));
-            let exercise = format!("{}/{name}", project.id);
-            details.push(("hint", format!("make hint EXERCISE={exercise}")));
-            let title = format!("exercise {number} of {}: {name}", project.exercises.len());
-            let command = format!("{} EXERCISE={name}", project.make_target());
-            return Ok(Some(Step { project, command, is_stub, exercise: Some(exercise), title, details }));
+    let is_exercise = |step: &&String| matches!(StepKind::of(step), StepKind::Exercise(_));
+    for (position, name) in project.exercises.iter().enumerate() {
+        let edited = own.iter().find(|(_, it)| project.edits(name, it));
+        let is_stub = is_exercise(&name) && edited.is_some_and(|(_, it)| stubs.contains(it));
+        if !is_stub && project.tests_of(name).iter().all(is_settled) {
+            continue;
         }
+        let count = |steps: &[String]| steps.iter().filter(is_exercise).count();
+        let title = match StepKind::of(name) {
+            StepKind::Exercise(_) => {
+                format!("exercise {} of {}: {name}", count(&project.exercises[..=position]), count(&project.exercises))
+            }
+            StepKind::Addition(exercise) => format!("an addition to {exercise}"),
+            StepKind::Checkpoint(topic) => format!("the cluster tests of {}", topic.replace('_', " ")),
+        };
+        let mut details = Vec::from_iter(project.chapter.clone().filter(|_| position == 0).map(|it| ("start", it)));
+        let exercise = edited.map(|_| format!("{}/{name}", project.id));
+        if let Some(&(file, region)) = edited {
+            let line = submission.piece(region).map_or(region.begin + 1, |code| code.line);
+            details.push(("edit", format!("{file}:{line}")));
+            let section = hints::specification(&project.id, name)?;
+            details.extend(
+                section.map(|page| ("read", format!("{page}, section {}", hints::heading(name).replace('`', "")))),
+            );
+            details.push(("hint", format!("make hint EXERCISE={}/{name}", project.id)));
+        }
+        let command = format!("{} EXERCISE={name}", project.make_target());
+        return Ok(Some(Step { project, command, is_stub, exercise, title, details }));
     }
     Ok(None)
 }
@@ -135,7 +153,7 @@ pub fn steps(lab: &Lab, project: &Project) -> String {
 /// The offers of the finished projects. Each stands until its result is stale, or the next project is finished too.
 pub fn offers(lab: &Lab) -> String {
     let projects = lab.projects();
-    let is_done = |project: &Project| Results::load(lab, project).points(project) == project.points();
+    let is_done = |project: &Project| Results::load(lab, project).is_done(project);
     let is_due = |id: &str| {
         let mut rest = projects.iter().skip_while(|it| it.id != id);
         rest.next().is_some_and(|it| is_done(it) && !Results::load(lab, it).is_stale(it))
@@ -155,7 +173,7 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
             _ if results.is_void() => "errors",
             _ if results.is_stale(project) => "stale",
             run if run < project.tests.len() => "partly run",
-            _ if results.points(project) == project.points() => "done",
+            _ if results.is_done(project) => "done",
             _ => "",
         };
         sums = (sums.0 + results.points(project), sums.1 + project.points());
@@ -170,9 +188,10 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if !lab.labs.later.is_empty() {
         page += &format!("in later releases: {}\n", lab.labs.later.join(", "));
     }
+    page.extend(projects.iter().filter_map(|it| Some(format!("{}: {}\n", it.id, lab.taken(it).note()?))));
     page += &stale_notice(lab, projects.iter().copied());
     #[cfg(feature = "guided")]
-    let page = page + &crate::hunt::offers(&lab.root, lab.labs, |it| Results::load(lab, it).points(it) == it.points())?;
+    let page = page + &crate::hunt::offers(&lab.root, lab.labs, |it| Results::load(lab, it).is_done(it))?;
     Ok(format!("{page}\n{}", outlook(lab, chosen)?))
 }
 

@@ -11,7 +11,7 @@ use crate::{
     error::at,
     grade::given,
     labs::{Project, Test},
-    markers::{Marked, Region, regions_in, tag_of},
+    markers::{Marked, Region, regions_in, tag_of, taken::Taken},
     scoring::{self, Score, Summary},
     stamp,
     test_project::Outcome,
@@ -29,6 +29,7 @@ pub struct Results {
     /// The digest of the code when the results were loaded.
     code: String,
     tests: BTreeMap<String, Entry>,
+    taken: Taken,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -47,7 +48,7 @@ impl Results {
     pub fn load(lab: &Lab, project: &Project) -> Self {
         let file = lab.root.join(DIRECTORY).join(format!("{}.json", project.id));
         let tests = fs::read(&file).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
-        Self { file, code: digest(lab, project), tests }
+        Self { file, code: digest(lab, project), tests, taken: lab.taken(project) }
     }
 
     /// Saves the outcome of a test.
@@ -109,18 +110,25 @@ impl Results {
         }))
     }
 
-    /// Its total.
+    /// Its total, without what taken exercises forfeit.
     pub fn points(&self, project: &Project) -> u32 {
-        self.score(project).total()
+        self.score(project).without(&self.taken).total()
+    }
+
+    /// Whether the outcomes are worth every point, even if some are forfeited.
+    pub fn is_done(&self, project: &Project) -> bool {
+        self.score(project).total() == project.points()
     }
 }
 
-/// A digest of the release, and of the student's code that a project runs. Work on later projects does not change it.
+/// A digest of the release, and of the student's code that a project runs. Work on other projects does not change it.
 fn digest(lab: &Lab, project: &Project) -> String {
     let pack = fs::read(lab.root.join(given::FILE)).unwrap_or_default();
     // A zlib stream ends with the checksum of its contents.
     let mut code = format!("{:?} {:?}", pack.last_chunk::<4>(), lab.solution(project));
-    let due = Vec::from_iter(lab.labs.through(project).map(tag_of));
+    let is_used =
+        |it: &&Project| it.id == project.id || project.builds_on.as_ref().is_none_or(|ids| ids.contains(&it.id));
+    let due = Vec::from_iter(lab.labs.through(project).filter(is_used).map(tag_of));
     let with_exercises = lab.markers.iter().filter(|(_, file)| file.regions.iter().any(|it| due.contains(&it.tag)));
     let crates = Vec::from_iter(with_exercises.filter_map(|(name, _)| name.split_inclusive("/src/").next()));
     for (name, given) in lab.markers.iter().filter(|(name, _)| crates.iter().any(|it| name.starts_with(it))) {

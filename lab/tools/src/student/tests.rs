@@ -181,6 +181,47 @@ fn the_next_step_follows_the_results() {
 }
 
 #[test]
+fn a_taken_exercise_earns_no_points_but_is_done() {
+    let handout = Handout::new();
+    handout.solve("2AA: one", &crate::markers::taken::marked("a()", "2AA one")).solve("2AA: two", "b()");
+    ["one_2aa", "two_2aa"].iter().for_each(|test| handout.record(test, true, ""));
+    let page = handout.page();
+    assert!(page.contains("4 of 7     done") && page.contains("2aa: taken from the reference: one;"), "{page}");
+    assert_eq!(handout.next(), "test-project2ab EXERCISE=three");
+}
+
+#[test]
+fn an_addition_and_a_checkpoint_are_steps_and_the_first_step_names_the_chapter() {
+    let mut handout = Handout::new();
+    let labs = LABS
+        .replace(r#"["three"]"#, "['three', '+one', '@both']\nextends = ['2AA one']\nchapter = 'start.md'")
+        .replace(
+            r#""three_2ab", "#,
+            "'three_2ab', after = 'three', title = 't' }, { points = 1, name = 'more_2ab', after = '+one', ",
+        )
+        .replace("cluster = true", "cluster = true, after = '@both'");
+    handout.labs = Labs::parse(&labs).unwrap();
+    handout.solve("2AA: one", "a()").solve("2AA: two", "b()").solve("2AB: three", "c()");
+    ["one_2aa", "two_2aa"].iter().for_each(|test| handout.record(test, true, ""));
+    for (test, step) in [
+        ("three_2ab", "exercise 1 of 1: three\n  start start.md\n"),
+        ("more_2ab", "an addition to one\n  edit  a/src/lib.rs:8\n"),
+        ("all_2ab", "the cluster tests of both\n  test  make test-project2ab EXERCISE=@both\n"),
+    ] {
+        assert!(handout.page().contains(step), "{}", handout.page());
+        handout.record(test, true, "");
+    }
+}
+
+#[test]
+fn an_edit_of_a_project_that_another_does_not_build_on_leaves_its_results_current() {
+    let mut handout = Handout::new();
+    handout.labs.projects[1].builds_on = Some(Vec::new());
+    ["three_2ab", "all_2ab"].iter().for_each(|test| handout.record(test, true, ""));
+    assert!(handout.solve("2AA: one", "a()").page().contains("11 of 11    done"), "{}", handout.page());
+}
+
+#[test]
 fn results_are_stale_after_an_edit_of_their_project_or_an_earlier_one() {
     let handout = Handout::new();
     handout.solve("2AA: one", "a()");

@@ -76,16 +76,10 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     Ok(())
 }
 
-/// Runs the unit tests that pass once this exercise of a project or group, and those before it, are written.
+/// Runs the tests that pass once this step of a project or group, and those before it, are written.
 pub(crate) fn run_exercise(id: &str, exercise: &str) -> Result<()> {
     let labs = student::labs()?;
-    let all =
-        Vec::from_iter(labs.group(id)?.into_iter().flat_map(|it| it.exercises.iter().map(move |name| (it, name))));
-    let fits = |name: &str| name == exercise || name.ends_with(&format!("::{exercise}"));
-    let [(project, name)] = Vec::from_iter(all.iter().filter(|(_, name)| fits(name)))[..] else {
-        let names = Vec::from_iter(all.iter().map(|(_, name)| name.as_str())).join("\n  ");
-        return Err(Error::Usage(format!("EXERCISE={exercise} does not name one exercise; use one of:\n  {names}")));
-    };
+    let (project, name) = Labs::step(&labs.group(id)?, exercise)?;
     let (lab, tests) = (Lab::open(tree::root(), &labs)?, project.tests_of(name));
     if tests.is_empty() {
         return Err(Error::Usage(format!("{name} has no test of its own; run `make {}`", project.make_target())));

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     labs::{Project, Test},
+    markers::taken::Taken,
     scoring::{Effect, Score, Scoring, Summary},
     tree, verdict,
 };
@@ -33,9 +34,12 @@ const CAUSE: usize = 160;
 const FIGURES: usize = 20;
 
 /// Prints the report, and fails unless all tests have passed.
-pub fn print(project: &Project, tests: &[&Test], run: &Run, tree: &Path) -> Result<()> {
-    let score = run.score(tests.iter().copied());
+pub fn print(project: &Project, tests: &[&Test], run: &Run, taken: &Taken, tree: &Path) -> Result<()> {
+    let score = run.score(tests.iter().copied()).without(taken);
     println!("{}\n", lines(project, &score, run, &Sources::of(tree))?.join("\n"));
+    if let Some(note) = taken.note().filter(|_| tests.iter().any(|test| taken.forfeits(&test.name))) {
+        println!("{}\n", wrap::wrapped(&note));
+    }
     let passed = score.entries.iter().filter(|it| it.passed).count();
     let (points, possible) = (score.total(), score.possible());
     let mut sum =

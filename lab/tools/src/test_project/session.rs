@@ -10,6 +10,7 @@ use super::{
 use crate::{
     error::Result,
     labs::{Project, Test},
+    markers::taken::Taken,
     scoring::Scoring,
     student::{Lab, Results},
     tree,
@@ -27,6 +28,7 @@ pub struct Session<'a> {
     run: Run,
     /// Where outcomes are kept for `make progress`, if they count.
     results: Option<Results>,
+    taken: Taken,
     has_shown_failure: bool,
 }
 
@@ -34,7 +36,8 @@ impl<'a> Session<'a> {
     /// A run in a handout, or in the tree with the solution.
     pub fn new(lab: Option<&Lab>, project: &'a Project, tests: &'a [&'a Test]) -> Self {
         let results = lab.filter(|_| settings::are_graded()).map(|lab| Results::load(lab, project));
-        Self { project, tests, tree: tree::root().to_owned(), run: Run::default(), results, has_shown_failure: false }
+        let (tree, taken) = (tree::root().to_owned(), lab.map(|lab| lab.taken(project)).unwrap_or_default());
+        Self { project, tests, tree, run: Run::default(), results, taken, has_shown_failure: false }
     }
 
     /// Compiles and runs the tests.
@@ -63,7 +66,7 @@ impl<'a> Session<'a> {
         if is_long && self.tests.len() > 1 && !outcome.passed && !std::mem::replace(&mut self.has_shown_failure, true) {
             report::first_failure(self.project, &name, &outcome, &self.tree);
         }
-        summary::record(&name, outcome.passed, outcome.summary.as_ref());
+        summary::record(&name, outcome.passed && !self.taken.forfeits(&name), outcome.summary.as_ref());
         self.run.add(path, outcome);
         self.publish_points(&self.run);
         if let Some((results, outcome)) = self.results.as_mut().zip(self.run.of(&name)) {
@@ -91,7 +94,7 @@ impl<'a> Session<'a> {
 
     /// Prints the report, and fails unless all tests have passed.
     pub fn report(&self) -> Result<()> {
-        report::print(self.project, self.tests, &self.run, &self.tree)
+        report::print(self.project, self.tests, &self.run, &self.taken, &self.tree)
     }
 }
 

@@ -6,7 +6,7 @@ use super::{Choice, journal::Journal};
 use crate::{
     design::{self, Track},
     error::{Error, Result},
-    handout::{self, Help},
+    handout::{self, Help, Span},
     hints,
     labs::Labs,
     release,
@@ -29,12 +29,15 @@ pub fn run(work: &Path, choice: &Choice) -> Result<String> {
         Some(report) if choice.is_empty() => return Ok(report),
         report => print!("{}", report.unwrap_or_default()),
     }
-    let release = select(&super::stamp_of(tree::root(), work)?, choice)?;
+    let old = super::stamp_of(tree::root(), work)?;
+    let release = select(&old, choice)?;
     let scratch = tree::Scratch::claim("upgrade")?;
     let out = scratch.join("release");
     tree::remove(&out)?;
     match release {
-        Release::Guided { through, help } => drop(handout::generate(&out, Some(&through), help)?),
+        Release::Guided { through, help } => {
+            drop(handout::generate(&out, Span { from: old.from.as_deref(), through: Some(&through) }, help)?);
+        }
         Release::Design(number) => drop(design::handout::generate(&out, number)?),
     }
     let report = super::run(&out, work)?;

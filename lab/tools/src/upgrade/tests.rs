@@ -25,7 +25,7 @@ fn release(directory: PathBuf, through: Option<&str>, files: &[(&str, &str)]) ->
     for (name, text) in files.iter().chain(&[("labs.toml", "")]) {
         tree::write(&directory.join(name), text).unwrap();
     }
-    Stamp::write(&directory, through, false).unwrap();
+    Stamp::write(&directory, None, through, false).unwrap();
     directory
 }
 

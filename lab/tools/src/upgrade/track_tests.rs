@@ -54,7 +54,7 @@ fn a_design_upgrade_keeps_all_work_with_or_without_a_stamp() {
 fn the_other_track_and_an_earlier_release_are_refused() {
     let (first, second, guided) = (design_release(1, &[]), design_release(2, &[]), tempfile::tempdir().unwrap());
     write(guided.path(), &[("labs.toml", "")]);
-    Stamp::write(guided.path(), Some("1"), false).unwrap();
+    Stamp::write(guided.path(), None, Some("1"), false).unwrap();
     for (release, work, reason) in [
         (&first, &second, "already has more than release 1"),
         (&first, &guided, "is of the guided track, but"),
@@ -72,6 +72,7 @@ fn the_repository_selects_the_next_chapter_or_release() {
         |through: &str, on| Release::Guided { through: through.to_owned(), help: Help { hints: on, full_detail: on } };
     let mut stamp = Stamp {
         edition: stamp::EDITION,
+        from: None,
         through: Some("1".to_owned()),
         design: None,
         full_detail: false,
@@ -83,7 +84,7 @@ fn the_repository_selects_the_next_chapter_or_release() {
         stamp.through = partial::projects(&labs, chapter).ok().map(|it| it.last().unwrap().id.clone());
     }
     let handout = tempfile::tempdir().unwrap();
-    Stamp::write(handout.path(), None, true).unwrap();
+    Stamp::write(handout.path(), None, None, true).unwrap();
     stamp = Stamp::read(handout.path()).unwrap().unwrap();
     stamp.files.insert("lab/hints/1.toml".to_owned(), String::new());
     let through = Choice { through: Some("3".to_owned()), release: None };

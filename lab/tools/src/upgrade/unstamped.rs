@@ -34,6 +34,7 @@ pub fn stamp(source: &Path, work: &Path) -> Result<Option<Stamp>> {
         let files = releases.into_iter().take(last + 1).flatten().filter(|(name, _)| tree::is_inside(name)).collect();
         Stamp {
             edition: EDITION,
+            from: None,
             through: None,
             design: Some(last + 1),
             full_detail: false,

@@ -103,7 +103,7 @@ fn conf_change_is_proposed_as_a_conf_change_entry_3b() {
     assert_eq!(responses.take(), ["1: NotLeader"], "S-CB-ONCE: the callback must get Raft's error");
 
     let mut peer = leader(&Fixture::new());
-    peer.on_conf_change_request(conf_change(RemoveNode, 12), Waiting::Admin(responses.callback(2)));
+    peer.propose_admin(conf_change(RemoveNode, 12), Waiting::Admin(responses.callback(2)));
     assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6)], "the change must be recorded with its index and term");
     let entry = peer.node.raft.log_entries(7, 8, u64::MAX).unwrap().remove(0);
     assert_eq!(entry.entry_type(), EntryType::EntryConfChange, "peer::propose_admin needs its addition from 3B");

@@ -1,0 +1,116 @@
+//! `make reference WORK=dir EXERCISE=name`: shows the reference after a learner's own code, or puts it in its place.
+//!
+//! Invariants: only the repository has the reference. Taken code is marked, and the code that it replaces is kept.
+
+use std::{fs, path::Path};
+
+use crate::{
+    error::{Error, Result, at},
+    handout::additions::{self, Addition},
+    labs::{Labs, StepKind},
+    markers::{self, Marked, Markers, Region, taken},
+    release,
+    stamp::{self, Stamp},
+    student, tree,
+};
+
+/// Where a learner's replaced code goes, below their handout.
+const KEPT: &str = "lab/kept/taken";
+
+/// The reference for one step.
+struct Reference {
+    file: String,
+    region: Region,
+    code: String,
+    /// The steps that this code solves, each with its project's tag.
+    steps: Vec<String>,
+}
+
+/// Compares or takes the reference of the step `wanted` for the handout in `work`, and returns the report.
+pub fn run(work: &Path, wanted: &str, take: bool) -> Result<String> {
+    if student::is_handout(tree::root()) {
+        return Err(Error::Usage("a handout has no reference; run this in the tinykv-rs repository".to_owned()));
+    }
+    check_edition(work)?;
+    let reference = Reference::find(wanted)?;
+    let (path, name) = (work.join(&reference.file), format!("{} {}", reference.region.tag, reference.region.name));
+    let missing = || {
+        let remedy =
+            format!("restore its markers, or add its project with `make upgrade WORK={}`", release::quoted(work));
+        Error::Usage(format!("{} has no exercise {name}; {remedy}", path.display()))
+    };
+    let text = tree::read_if_present(&path)?.ok_or_else(missing)?;
+    let text = String::from_utf8(text).map_err(|_| Error::Usage(format!("save {} as UTF-8 first", path.display())))?;
+    let file = Marked { regions: markers::regions_in(&text), text };
+    let region = file.regions.iter().find(|it| format!("{} {}", it.tag, it.name) == name).ok_or_else(missing)?;
+    let (own, place) = (file.piece(region), format!("{}:{}", reference.file, region.begin + 1));
+    if !take {
+        let (own, code) = (unindented(&own), unindented(&reference.code));
+        let offer = "To use it in place of yours, for no points, add TAKE=1.";
+        return Ok(format!("Your {name}, in {place}:\n\n{own}\nThe reference:\n\n{code}\n{offer}\n"));
+    }
+    let code = reference.steps.iter().fold(reference.code, |code, step| taken::marked(&code, step));
+    let mut report = format!("{place} now has the reference, which earns no points.\n");
+    if own != code && !markers::is_stub(&region.tag, &region.name, &own) {
+        report += &format!("Your code is in {}.\n", keep(work, region, &own)?);
+    }
+    let edited = file.with(|it| (it == region).then(|| code.clone()));
+    replace(&path, &if file.text.contains("\r\n") { edited.replace('\n', "\r\n") } else { edited })?;
+    Ok(format!("{report}Next: cd {} && make watch\n", release::quoted(work)))
+}
+
+impl Reference {
+    /// An exercise comes without what later steps add to it. An addition comes with its whole exercise.
+    fn find(wanted: &str) -> Result<Self> {
+        let labs = Labs::load()?;
+        let (markers, (project, step)) = (Markers::load(&labs)?, Labs::step(&Vec::from_iter(&labs.projects), wanted)?);
+        let mut all = markers.iter().flat_map(|(name, file)| file.regions.iter().map(move |it| (name, file, it)));
+        let none = || Error::Usage(format!("{step} only runs tests; name an exercise that those suspect"));
+        let (name, file, region) = all.find(|(.., region)| project.edits(step, region)).ok_or_else(none)?;
+        let addition = additions::load(&markers)?.into_iter().find(|it| it.extends(region));
+        let (mut code, mut steps) = (file.piece(region), vec![format!("{} {}", region.tag, region.name)]);
+        match (addition, StepKind::of(step)) {
+            (Some(addition), StepKind::Exercise(_)) => code = addition.before,
+            (addition, _) => steps.extend(addition.as_ref().map(Addition::step)),
+        }
+        Ok(Self { file: name.to_owned(), region: region.clone(), code, steps })
+    }
+}
+
+/// Fails unless `work` is a guided handout for which this tree's exercises are written.
+fn check_edition(work: &Path) -> Result<()> {
+    let (cause, remedy) = match Stamp::read(work)? {
+        Some(stamp) if stamp.design.is_some() => ("is of the design track", "its references are in lab/design"),
+        Some(stamp) if stamp.edition == stamp::EDITION => return Ok(()),
+        Some(_) => ("has another edition", "check out the commit that made it"),
+        None => ("is not a handout", "set WORK to the directory that has your work"),
+    };
+    Err(Error::Usage(format!("{} {cause}; {remedy}", work.display())))
+}
+
+/// Writes the learner's code into a new file, and returns its name.
+fn keep(work: &Path, region: &Region, code: &str) -> Result<String> {
+    let mut names =
+        (1..).map(|number| format!("{KEPT}/{}-{}-{number}.txt", region.tag, region.name.replace("::", "-")));
+    let name = names.find(|name| !work.join(name).exists()).expect("invariant: a directory has finitely many files");
+    tree::write(&work.join(&name), &format!("{code}\n")).map(|()| name)
+}
+
+/// Replaces a file at once, so that an interruption leaves the learner's other exercises in it.
+fn replace(path: &Path, text: &str) -> Result<()> {
+    let partial = path.with_extension("rs.partial");
+    tree::write(&partial, text)?;
+    fs::rename(&partial, path).map_err(at(path))
+}
+
+/// The lines, of which the least indented have four spaces.
+fn unindented(code: &str) -> String {
+    let indents = code.lines().filter(|it| !it.trim().is_empty()).map(|it| it.len() - it.trim_start_matches(' ').len());
+    let indent = indents.min().unwrap_or_default();
+    code.lines()
+        .map(|line| format!("    {}", line.get(indent..).unwrap_or_default()).trim_end().to_owned() + "\n")
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

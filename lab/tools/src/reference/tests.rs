@@ -1,0 +1,66 @@
+//! Shows and takes the reference in a handout of one file. Handouts do not have this file.
+
+use super::*;
+use crate::markers::taken::Taken;
+
+const FILE: &str = "raftstore/src/peer/raft/ready.rs";
+
+fn with_exercise(code: &str) -> String {
+    format!(
+        "fn persist() {{\r\n// lab:begin 2B peer::persist hint=\"h\"\r\n{code}\r\n// lab:end\r\n}}\r\nfn mine() {{}}\r\n"
+    )
+}
+
+fn handout(code: &str) -> tempfile::TempDir {
+    let work = tempfile::tempdir().unwrap();
+    tree::write(&work.path().join(FILE), &with_exercise(code)).unwrap();
+    Stamp::write(work.path(), None, Some("2c"), false).unwrap();
+    work
+}
+
+/// Whether 2B's exercise and 2C's addition are marked.
+fn marks(text: &str) -> [bool; 2] {
+    let labs = Labs::load().unwrap();
+    let steps = [("2b", "peer::persist"), ("2c", "+peer::persist")];
+    steps.map(|(id, step)| Taken::of(labs.project(id).unwrap(), [text].into_iter()).has(step))
+}
+
+#[test]
+fn a_comparison_changes_nothing_and_reveals_no_later_addition() {
+    let work = handout("attempt()");
+    let report = run(work.path(), "persist", false).unwrap();
+    assert!(report.contains("    attempt()\n") && report.contains("effects.persist.push"), "{report}");
+    assert!(!report.contains("begin_restore"), "{report}");
+    assert!(run(work.path(), "+persist", false).unwrap().contains("begin_restore"));
+    assert_eq!(fs::read_to_string(work.path().join(FILE)).unwrap(), with_exercise("attempt()"));
+}
+
+#[test]
+fn taken_code_is_marked_and_what_it_replaces_is_kept_once() {
+    let work = handout("attempt()");
+    let read = |name: &str| fs::read_to_string(work.path().join(name)).unwrap();
+    for _ in 0..2 {
+        run(work.path(), "persist", true).unwrap();
+        assert_eq!(marks(&read(FILE)), [true, false]);
+        assert_eq!(tree::walk(&work.path().join(KEPT)).unwrap(), ["2B-peer-persist-1.txt"]);
+    }
+    run(work.path(), "+persist", true).unwrap();
+    assert_eq!(marks(&read(FILE)), [true, true]);
+    assert_eq!(read(&format!("{KEPT}/2B-peer-persist-1.txt")), "attempt()\n");
+    assert!(read(FILE).ends_with("// lab:end\r\n}\r\nfn mine() {}\r\n"));
+}
+
+#[test]
+fn a_wrong_directory_or_exercise_is_an_error_with_a_remedy() {
+    let work = handout("attempt()");
+    for (directory, exercise, remedy) in [
+        ("raftstore", "persist", "set WORK"),
+        ("", "handle_ready", "restore its markers"),
+        ("", "roll_back", "make upgrade"),
+        ("", "persis", "2b/peer::persist"),
+        ("", "@conf_changes", "name an exercise"),
+    ] {
+        let error = run(&work.path().join(directory), exercise, true).unwrap_err().to_string();
+        assert!(error.contains(remedy), "{error}");
+    }
+}
