@@ -38,11 +38,13 @@ function drawVerdict() {
 const OUTCOMES = { ok: '✓ done', unknown: '? result undetermined: it may or may not have taken effect', failed: '✗ failed' };
 const EVENTS = 60;
 
+const stageOf = one => one.stage && one.kind !== 'fatal' ? one.stage : one.kind === 'complete' && run.list.includes('stages') ? 'response' : '';
+
 function drawPast() {
   const told = [...run.events.values()].filter(one => !one.region || (one.region === region && sceneName() !== 'balancing'));
   const newest = told.filter(one => one.kind !== 'deliver' && !isQuiet(one) && !BEATS.has(message(one)?.type)).slice(-EVENTS).reverse();
   $('events').replaceChildren(...newest.map(one => el('li', { className: isFault(one) && one.kind !== 'fault' ? 'wrong' : '' },
-    el('small', {}, `${(one.vtime / 1000).toFixed(0)} ms`), one.store ? `${capitalName(one.store)} ` : '', words(one))));
+    el('small', {}, `${(one.vtime / 1000).toFixed(0)} ms`), ...stageOf(one) ? [el('b', {}, `${stageOf(one)}: `)] : [], one.store ? `${capitalName(one.store)} ` : '', words(one))));
   $(isBareGroup ? 'proposals' : 'operations').replaceChildren(...run.picture.operations.slice(-4).map(({ what, outcome }) =>
     el('li', {}, `${what}: ${outcome === null ? '… pending' : OUTCOMES[outcome] ?? outcome}`)));
 }
@@ -132,7 +134,7 @@ async function load(address) {
   region = 0;
   await restart(`${scene} ${seed} ${stores}`, isMoment ? list : [...scenario.list]);
   isBareGroup = scene === 'elections' || scene === 'replication';
-  for (const part of document.querySelectorAll('[data-scenes]')) part.hidden = !part.dataset.scenes.includes(scene);
+  for (const part of document.querySelectorAll('[data-scenes]')) part.hidden = !part.dataset.scenes.includes(scene === 'compacting' ? 'cluster' : scene);
   // A move takes seconds, and a message milliseconds.
   $('speed').value = scene === 'balancing' ? 25 : 4;
   dots.clear();

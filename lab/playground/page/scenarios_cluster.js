@@ -1,4 +1,4 @@
-// The scenarios with whole stores, from project 2B on. Their commands are those of action.rs.
+// The scenarios with whole stores, from project 2B on. Their commands are those of action.rs and cluster.rs.
 
 /* global SCENARIOS */
 Object.assign(SCENARIOS, {
@@ -7,8 +7,8 @@ Object.assign(SCENARIOS, {
     story: ['Three stores have just started, and there is no leader yet.', 'Press <b>Step</b> and watch which store becomes a candidate first, how the others vote, and what they do when they hear from the new leader. A store votes at most once per term.'],
   },
   'a-write': {
-    title: '2B: log replication', stores: 3, list: ['wait 2000', 'put colour blue'],
-    story: ['Store %leader is the leader, and a client writes <b>colour = blue</b>.', 'Step through the write: the leader appends an entry and replicates it to the followers. The entry is committed once a majority has persisted it. The leader then applies it and responds to the client.'],
+    title: '2B: the stages of a write', stores: 3, list: ['stages', 'wait 2000', 'put colour blue'],
+    story: ['Store %leader is the leader, and a client writes <b>colour = blue</b>.', 'Press <b>Step</b>, and follow the entry in the events: <b>Ready</b>, <b>sync</b>, <b>commit</b>, <b>apply</b> and <b>response</b>. Which messages leave before a store’s sync, and which only after it?'],
   },
   'leader-cut-off': {
     title: '2B: isolated leader', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'isolate leader'],
@@ -19,12 +19,20 @@ Object.assign(SCENARIOS, {
     story: ['A follower was down while two entries were committed: two of three stores are a quorum.', '<b>Restart</b> it and step: how does the leader find out which entries the follower is missing?'],
   },
   'a-slow-disk': {
-    title: '2B: slow disk on the leader', stores: 3, list: ['wait 2000', 'disk leader 400', 'put colour blue'],
+    title: '2B: slow disk on the leader', stores: 3, list: ['stages', 'wait 2000', 'disk leader 400', 'put colour blue'],
     story: ['The leader’s disk takes 400 ms per write. The followers’ disks are fast.', 'Step, and watch the striped entry in the leader’s log: the leader has not persisted it yet. Can it be committed before the leader does?'],
   },
   'a-lost-write': {
     title: '2B: a bug acknowledges a write too early', stores: 3, list: ['wait 2000', 'bug acknowledge-early', 'isolate leader', 'put colour blue', 'wait 200'],
     story: ['These stores have a bug: the leader acknowledges a write as soon as it receives it, before the write is committed.', 'The leader is isolated, but it has acknowledged the write. Let the other stores elect a leader, then <b>Read</b> the key <b>colour</b>: the page names the invariant that is violated.'],
+  },
+  'a-snapshot': {
+    title: '2C: compaction and a snapshot', scene: 'compacting', stores: 3, list: ['stages', 'wait 2000', 'crash follower', ...[1, 2, 3, 4, 5].flatMap(count => [`put count ${count}`, 'wait 200'])],
+    story: ['A follower is down, and the leader keeps the entries that it has missed. But this log is too long at nine entries.', '<b>Write</b> and press <b>Next change</b>, until the events show a <b>compaction</b>. Then <b>Restart</b> the follower, and press <b>Next change</b>: how does it get the data of the discarded entries?'],
+  },
+  'a-move': {
+    title: '3B: a move and a split under writes', stores: 4, list: ['wait 2000', 'writes', 'wait 600'],
+    story: ['A client keeps writing <b>apple</b> and <b>plum</b>. Press <b>Play</b>.', 'Move a replica: under <b>⋯</b>, add one on store 4, wait until it votes, and remove that of store %leader, the leader. Then enter the key <b>m</b>, and press <b>Split</b>. When does the client have to retry?'],
   },
   'two-sides': {
     title: '3B: network partition', stores: 5, list: ['wait 2000', 'add 4', 'wait 2500', 'add 5', 'wait 2500', 'cut 1 3', 'cut 1 4', 'cut 1 5', 'cut 2 3', 'cut 2 4', 'cut 2 5'],

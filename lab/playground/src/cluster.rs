@@ -6,11 +6,13 @@ use test_raftstore::sim::Simulation;
 use crate::action::Action;
 use crate::scene::{MOST_STORES, NotUnderstood, Scene, Violated};
 
-/// With `balances`, the scheduler of project 3C runs.
-pub(crate) fn start(seed: u64, stores: u64, balances: bool) -> Simulation {
+/// The scene `compacting` also runs the exercises of project 2C, and `balancing` those of 3C.
+pub(crate) fn start(scene: &str, seed: u64, stores: u64) -> Simulation {
     let mut simulation = Simulation::by_hand(seed, stores);
-    if balances {
-        simulation.start_balancing();
+    match scene {
+        "compacting" => simulation.start_compacting(),
+        "balancing" => simulation.start_balancing(),
+        _ => {}
     }
     simulation
 }
@@ -20,6 +22,14 @@ impl Scene for Simulation {
     fn run(&mut self, line: &str) -> Result<Option<Violated>, NotUnderstood> {
         let step = match Vec::from_iter(line.split_whitespace())[..] {
             ["merge", key] => self.merge(key),
+            ["stages"] => {
+                self.show_stages();
+                Ok(())
+            }
+            ["writes"] => {
+                self.start_writing();
+                Ok(())
+            }
             ["grow"] if (self.store_ids().len() as u64) < MOST_STORES => {
                 self.add_empty_store();
                 self.wait(0)

@@ -25,7 +25,8 @@ struct Run {
 impl Session {
     /// What the cluster looks like after a list: first a line `cluster SEED STORES`, then one for each action. The answer is JSON.
     ///
-    /// In place of `cluster`, `elections` and `replication` start a bare Raft group, and `balancing` adds the scheduler.
+    /// In place of `cluster`, `elections` and `replication` start a bare Raft group. `compacting` adds log compaction,
+    /// and `balancing` the scheduler.
     pub fn show(&mut self, list: &str) -> String {
         self.try_to_show(list).unwrap_or_else(|error| json!({ "error": error.to_string() }).to_string())
     }
@@ -65,7 +66,7 @@ impl Run {
         let mut scene: Box<dyn Scene> = match kind {
             "elections" | "replication" => Box::new(Group::new(seed, stores, kind == "replication")),
             #[cfg(feature = "cluster")]
-            "cluster" | "balancing" => Box::new(crate::cluster::start(seed, stores, kind == "balancing")),
+            "cluster" | "compacting" | "balancing" => Box::new(crate::cluster::start(kind, seed, stores)),
             _ => return Err(invalid()),
         };
         // The stores start.
@@ -149,6 +150,44 @@ mod tests {
             "{}",
             answer["picture"]["regions"]
         );
+    }
+
+    /// The stages that a store has reported since the last event of the kind `since`.
+    fn stages(answer: &Value, store: u64, since: &str) -> Vec<String> {
+        let events = answer["events"].as_array().unwrap();
+        let recent = &events[events.iter().rposition(|event| event["kind"] == since).unwrap()..];
+        let own = recent.iter().filter(|event| event["store"] == store);
+        own.filter_map(|event| Some(event["stage"].as_str()?.to_owned())).collect()
+    }
+
+    #[test]
+    fn a_write_passes_its_stages_in_order_and_a_slow_leader_commits_before_its_sync() {
+        let answer = run("cluster 1 3; stages; wait 2000; put colour blue; wait 1000");
+        for store in 1..=3 {
+            assert_eq!(stages(&answer, store, "invoke"), ["Ready", "sync", "commit", "apply"], "store {store}");
+        }
+        let slow = run("cluster 1 3; stages; wait 2000; disk leader 400; put colour blue; wait 1000");
+        assert_eq!(stages(&slow, leader(&slow).unwrap(), "invoke")[..2], ["Ready", "commit"]);
+        assert!(stages(&run("cluster 1 3; wait 2000; put colour blue; wait 1000"), 1, "invoke").is_empty());
+    }
+
+    #[test]
+    fn a_follower_that_has_missed_a_compaction_restores_a_snapshot() {
+        let writes = String::from_iter((0..9).map(|value| format!("; put count {value}; wait 200")));
+        let list = format!("compacting 1 3; stages; wait 2000; crash 3; wait 2000{writes}");
+        let compacted = run(&list);
+        assert!(stages(&compacted, leader(&compacted).unwrap(), "crash").contains(&"compaction".to_owned()));
+        let restored = stages(&run(&format!("{list}; start 3; wait 2000")), 3, "start");
+        assert_eq!(restored[..3], ["restore"; 3], "{restored:?}");
+    }
+
+    #[test]
+    fn writes_continue_through_a_move_and_a_split() {
+        let answer = run("cluster 1 4; wait 2000; writes; add 4; wait 2000; remove 1; wait 2000; split m; wait 2000");
+        let placement = Vec::from_iter(answer["picture"]["regions"].as_array().unwrap().iter().map(|it| &it["stores"]));
+        assert_eq!(placement, [&json!([2, 3, 4]); 2]);
+        let completed = answer["events"].as_array().unwrap().iter().filter(|event| event["outcome"] == "ok");
+        assert!(completed.count() >= 20);
     }
 
     #[test]

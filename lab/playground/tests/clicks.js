@@ -63,6 +63,9 @@ try {
   await open('a-write');
   check('a write is done, step by step', await until('step', () => $('operations').textContent.includes('✓ done')));
   check('the log says what was written', $('logs').textContent.includes('colour = blue'));
+  const stages = () => [...document.querySelectorAll('#events b')].map(name => name.textContent.slice(0, -2)).reverse();
+  const latest = stages().slice(stages().lastIndexOf('Ready') - 3);
+  check('the events name its stages', ['Ready', 'sync', 'commit', 'apply', 'response'].every(stage => latest.includes(stage)) && stages().at(-1) === 'response');
 
   const [first] = leaders(), before = seen(), moment = run.at;
   for (const link of document.querySelectorAll('.link')) {
@@ -85,6 +88,30 @@ try {
   check('a store crashes, and the keyboard stays where it was', $('stores').textContent.includes('down') && document.activeElement.id === 'power-1');
   await click($('power-1'));
   check('and starts again', !$('stores').textContent.includes('down'));
+
+  await open('a-snapshot');
+  check('the log is whole at first', !stages().includes('compaction'));
+  for (let writes = 0; writes < 6 && !stages().includes('compaction'); writes++) await click($('put')).then(() => click($('news')));
+  check('writes lead to a compaction', stages().includes('compaction'));
+  await click([...document.querySelectorAll('#stores button')].find(button => button.textContent === 'Restart'));
+  check('a snapshot brings the follower back', await until('news', () => $('events').textContent.includes('state Normal again')));
+
+  await open('a-move');
+  const choose = (store, action) => {
+    const menu = document.querySelectorAll('#stores select')[store - 1];
+    menu.value = action;
+    menu.dispatchEvent(new Event('change'));
+    return queue;
+  };
+  const mover = Number(leaders()[0].at(-1)), replicaOn = store => run.picture.stores[store - 1].peers[0];
+  await choose(4, 'add');
+  check('a replica is added under writes', await until('news', () => replicaOn(4)?.votes && replicaOn(4).applied > 5));
+  await choose(mover, 'remove');
+  check('the leader’s replica is removed', await until('news', () => !replicaOn(mover)));
+  $('key').value = 'm';
+  await click($('split'));
+  check('and the region splits', await until('news', () => run.picture.regions.length === 2) && !run.broken);
+  $('key').value = 'colour';
 
   await open('a-split');
   check('a region is split', await until('news', () => run.picture.regions.length === 2));

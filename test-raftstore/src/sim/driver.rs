@@ -165,6 +165,7 @@ pub struct Simulation {
     pub(crate) true_time: Arc<AtomicU64>,
     /// How many times more often than usual the administrator acts.
     pub(crate) admin_speedup: u64,
+    pub(crate) playground: super::playground::Playground,
     #[cfg(not(core_only))]
     pub(crate) ext: crate::ext::Extensions,
 }

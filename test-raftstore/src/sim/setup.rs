@@ -115,6 +115,7 @@ impl Simulation {
             lost: Stores::new(),
             variations: Variations::draw(seed, &settings),
             admin_speedup: 1,
+            playground: Default::default(),
             quorum: QuorumCheck::default(),
             timings: Timings::new(seed, &settings),
             rest: draw_rest(seed),

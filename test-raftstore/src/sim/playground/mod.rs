@@ -4,7 +4,9 @@
 
 mod balancing;
 mod picture;
+mod stages;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +28,7 @@ use crate::faults::{FaultMix, HEALTHY_SYNC};
 use crate::history::{Operation, Outcome};
 use crate::network::LinkQuality;
 use crate::trace::TraceEvent;
-use crate::view::PeerRole;
+use crate::view::{PeerKey, PeerRole};
 
 /// How long messages travel.
 pub(crate) const SLOW_LINKS: LinkQuality = LinkQuality { min_delay: 8_000, max_delay: 14_000, ..LinkQuality::CLEAN };
@@ -35,12 +37,39 @@ const FIRST_CLIENT: u64 = 1;
 /// The longest time in which a person waits for news, in microseconds.
 const PATIENCE: u64 = 3_000_000;
 /// What a person sees happen. The rest are rounds of the stores' threads.
-const SHOWN: [&str; 14] = [
-    "send", "deliver", "drop", "snapshot", "role", "invoke", "complete", "retry", "crash", "start", "fault", "fatal",
-    "ordered", "decision",
+const SHOWN: [&str; 16] = [
+    "send",
+    "deliver",
+    "drop",
+    "snapshot",
+    "role",
+    "invoke",
+    "complete",
+    "retry",
+    "crash",
+    "start",
+    "fault",
+    "fatal",
+    "ordered",
+    "decision",
+    "stage",
+    "log change",
 ];
 /// What changes more than the place of a message.
-const NEWS: [&str; 7] = ["role", "complete", "crash", "start", "fatal", "ordered", "decision"];
+const NEWS: [&str; 8] = ["role", "complete", "crash", "start", "fatal", "ordered", "decision", "log change"];
+/// The keys of the continuous writes, which lie on both sides of the scenarios' split key.
+const WRITTEN_KEYS: [&str; 2] = ["apple", "plum"];
+/// The microseconds from the start of one continuous write to that of the next, at least.
+const WRITE_INTERVAL: u64 = 200_000;
+
+/// The state that only a simulation by hand has.
+#[derive(Default)]
+pub(crate) struct Playground {
+    /// How far each peer had come at its last step, if stages are shown.
+    stages: Option<BTreeMap<PeerKey, stages::Stages>>,
+    /// When the next continuous write is due, if they have begun.
+    next_write: Option<u64>,
+}
 
 impl Simulation {
     /// So many stores, the first three of which have the data.
@@ -116,7 +145,23 @@ impl Simulation {
     fn run_one(&mut self) -> Result<(), Broken> {
         self.run_event()?;
         self.let_clients_give_up();
+        self.continue_writing();
         Ok(())
+    }
+
+    /// From now on, a client writes one value after another.
+    pub fn start_writing(&mut self) {
+        self.playground.next_write.get_or_insert(0);
+    }
+
+    fn continue_writing(&mut self) {
+        let (now, records) = (self.clock.now().as_micros(), self.history.records());
+        let is_waiting = records.last().is_some_and(|record| record.completed.is_none());
+        if self.playground.next_write.is_some_and(|due| due <= now) && !is_waiting {
+            let number = records.len();
+            self.playground.next_write = Some(now + WRITE_INTERVAL);
+            self.ask(Self::put_of(WRITTEN_KEYS[number % WRITTEN_KEYS.len()], &number.to_string()));
+        }
     }
 
     /// Does something, and then looks at what clients were told.

@@ -230,6 +230,7 @@ impl Simulation {
             Ok(lent) => lent,
             Err(error) => return self.on_fatal(store, Stage::Raft, error),
         };
+        self.note_stages(store);
         if !self.checks_only_clients() {
             self.invariants.check(&self.view, &[changed, &lent].concat(), &Disks([&self.stores, &self.lost]))?;
         }
