@@ -39,7 +39,7 @@ impl<S: Storage> Raft<S> {
 
     /// Makes this node a follower of `leader` (0 if unknown) in `term`.
     pub(crate) fn become_follower(&mut self, term: u64, leader: u64) {
-        // lab:begin 2AA election::become_follower  hint="afterwards the node follows this leader in this term, with its timers and per-term state reset; a vote cast in the same term is kept"
+        // lab:begin 2AA election::become_follower  hint="afterwards the node follows this leader in this term, with its timers and per-term state reset; it can never vote for two candidates in one term"
         let was = self.role;
         self.reset(term);
         self.role = Role::Follower;
@@ -101,7 +101,7 @@ impl<S: Storage> Raft<S> {
 
     /// Starts an election in the next term, without a pre-vote.
     pub(crate) fn start_election(&mut self) {
-        // lab:begin 2AA election::start_election  hint="afterwards the node is a candidate in the next term with its own vote counted and all other voters asked, or the leader if its own vote is a majority"
+        // lab:begin 2AA election::start_election  hint="afterwards the node is running for the next term and has asked all other voters, or leads that term if the outcome is already certain"
         self.become_candidate();
         if self.tracker.record_vote(self.id, true) == VoteResult::Won {
             self.become_leader();
@@ -125,7 +125,7 @@ impl<S: Storage> Raft<S> {
 
     /// Handles a RequestVote of the current term, in any role.
     pub(crate) fn handle_request_vote(&mut self, request: Message) {
-        // lab:begin 2AA election::handle_request_vote  hint="every request gets one response; at most one candidate per term is granted the vote, and only with an up-to-date log; only a grant resets the election timer"
+        // lab:begin 2AA election::handle_request_vote  hint="every request gets one response; at most one candidate per term is granted the vote, and only with an up-to-date log; a candidate that got the vote has a full election timeout to win, and a rejected one delays no election"
         let free = self.vote == request.from || (self.vote == 0 && self.leader_id == 0);
         let grant = free && self.log.is_up_to_date(request.index, request.log_term);
         if grant {

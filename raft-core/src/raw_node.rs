@@ -239,7 +239,7 @@ impl<S: Storage> RawNode<S> {
 
     /// Builds Ready `number`, except for its messages and dropped reads, which [`RawNode::ready`] adds.
     fn collect(&mut self, number: u64) -> Ready {
-        // lab:begin 2AC raw_node::ready  hint="the Ready has each change since the previous one exactly once; must_sync is set if the term, the vote, entries or a snapshot are written, and clear if nothing is"
+        // lab:begin 2AC raw_node::ready  hint="the Ready has each change since the previous one exactly once; must_sync is set if state that figure 2 calls persistent is written, a snapshot included, and clear if nothing is written"
         let raft = &mut self.raft;
         let mut ready = Ready { number, ..Ready::default() };
         let (soft_state, hard_state) = (raft.soft_state(), raft.hard_state());

@@ -139,7 +139,7 @@ impl<S: Storage> Raft<S> {
 
     /// Sends a heartbeat to one follower. `context` identifies the ReadIndex requests that wait for the response.
     pub(crate) fn send_heartbeat(&mut self, to: u64, context: Bytes) {
-        // lab:begin 2AA replication::send_heartbeat  hint="the follower is sent one heartbeat with this context and the highest commit index that exceeds neither its matchIndex nor commit_to_send()"
+        // lab:begin 2AA replication::send_heartbeat  hint="the follower is sent one heartbeat with this context and the highest commit index, up to commit_to_send(), that is known to be safe for it to commit unchecked"
         let matched = self.tracker.get(to).map_or(0, |p| p.matched);
         let commit = matched.min(self.commit_to_send());
         let heartbeat = Message { commit, context, ..self.message(MessageType::MsgHeartbeat, to) };
@@ -358,7 +358,7 @@ impl<S: Storage> Raft<S> {
         let last_index = self.log.last_index();
         let Some(progress) = self.tracker.get_mut(response.from) else { return };
         progress.recent_active = true;
-        // lab:begin 2AB replication::handle_heartbeat_response  hint="afterwards a follower that lags has been sent an AppendEntries, even if it was paused, so no lost message stalls replication"
+        // lab:begin 2AB replication::handle_heartbeat_response  hint="this response is enough for a follower that lags to catch up, whichever requests or responses were lost"
         progress.paused = false;
         if progress.matched < last_index || progress.state == ProgressState::Probe {
             self.send_append(response.from, true);

@@ -85,7 +85,7 @@ impl<S: Storage> Raft<S> {
     pub(crate) fn restore(&mut self, snapshot: Box<Snapshot>) -> bool {
         let Some(metadata) = snapshot.metadata.clone() else { return false };
         let Some(conf_state) = metadata.conf_state.clone() else { return false };
-        // lab:begin 2C snapshot::restore  hint="a follower's log and configuration become the snapshot's, unless it is stale, another is pending or it lacks this node; if the log has its last entry, only commitIndex advances"
+        // lab:begin 2C snapshot::restore  hint="a follower that the snapshot lists takes its log and configuration, unless another is pending or an entry would be lost that is committed or that the leader may have counted; a node whose log can produce the snapshot's state keeps both, and still learns what is committed"
         let (index, term) = (metadata.index, metadata.term);
         if index <= self.log.committed() || self.log.unstable().snapshot().is_some() || self.role != Role::Follower {
             debug!(self.logger, "snapshot ignored"; "index" => index, "committed" => self.log.committed());

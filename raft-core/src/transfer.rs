@@ -10,9 +10,9 @@
 //!   |<----- MsgRequestVote, next term, forced -----|   no pre-vote; voters respond although the leader is alive
 //! ```
 //!
-//! The target needs the whole log first, or the voters could reject it. The leader rejects proposals with an error in
-//! the meantime, because each would make the target lag again. It aborts a transfer that does not finish within one
-//! election timeout. A follower forwards a transfer request to its leader.
+//! The target campaigns only with a log that no voter can reject. The leader rejects proposals with an error in the
+//! meantime, because each would make the target lag again. It aborts a transfer that does not finish within one
+//! election timeout. Any node may be asked for a transfer.
 //!
 //! Owner: [`Raft`]. Invariants: R-XFER-QUIET (no proposal is appended during a transfer), R-XFER-BOUND (no transfer
 //! lasts longer than one election timeout).
@@ -63,7 +63,7 @@ impl<S: Storage> Raft<S> {
             // The target may not know which voters are lost, and then could not win.
             return Err(Error::TransferRefused { reason: "a majority of voters is lost; remove them first" });
         }
-        // lab:begin 3A transfer::transfer_leader  hint="afterwards a transfer to this target is in progress, and the target has been sent MsgTimeoutNow or an AppendEntries; a repeated request does not extend the deadline"
+        // lab:begin 3A transfer::transfer_leader  hint="afterwards a transfer to this target is in progress, and proceeds at once as far as flow control allows; a repeated request does not extend the deadline"
         if self.transfer_target() == Some(to) {
             return Ok(());
         }
@@ -82,7 +82,8 @@ impl<S: Storage> Raft<S> {
         if self.transfer_target() != Some(id) {
             return false;
         }
-        // lab:begin 3A transfer::continue_transfer  hint="the target is sent MsgTimeoutNow, and the result is true, if and only if it has acknowledged the whole log; the transfer stays in progress"
+        // lab:begin 3A transfer::continue_transfer  hint="the target is sent MsgTimeoutNow, and the result is true, if and only if the leader knows that no voter could reject its log; the transfer stays in progress"
+        // The target needs the whole log first, or the voters could reject it.
         let complete = self.tracker.get(id).is_some_and(|p| p.matched == self.log.last_index());
         if complete {
             let timeout_now = self.message(MessageType::MsgTimeoutNow, id);
@@ -125,7 +126,7 @@ impl<S: Storage> Raft<S> {
     /// Handles a request to transfer the leadership to `request.from`. It comes from this node's owner or from a
     /// follower that forwards it.
     pub(crate) fn handle_transfer_leader(&mut self, request: Message) {
-        // lab:begin 3A transfer::handle_transfer_leader  hint="a leader starts the transfer if it can; a node that knows another leader forwards the request in its own term, with the target still in from; any other node drops it"
+        // lab:begin 3A transfer::handle_transfer_leader  hint="a leader starts the transfer if it can; a request to another node takes effect on the leader, for the same target; a request that cannot be delivered is dropped"
         if self.is_leader() {
             if let Err(error) = self.transfer_leader(request.from) {
                 debug!(self.logger, "rejected a leader transfer"; "to" => request.from, "error" => %error);

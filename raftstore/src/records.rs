@@ -106,10 +106,10 @@ pub(crate) fn put_applying(batch: &mut WriteBatch, region: &Region, entry: (u64,
     batch.put(Cf::Raft, keys::snapshot_raft_state(region.id), raft_state.encode_to_vec());
 }
 
-/// Replaces a region's records and data in the KV engine by a tombstone. A region without peers was never initialised,
-/// and has no range and no data.
+/// Replaces a region's records and data in the KV engine by a tombstone. The peer may be uninitialised.
 pub(crate) fn put_tombstone(batch: &mut WriteBatch, region: &Region, peer: Peer, removed_by: (u64, u64)) {
-    // lab:begin 3B records::put_tombstone  hint="the batch writes a Tombstone state with the region, the peer and removed_by, and deletes the apply state, the copy of the Raft state and, only if the region was initialised, its data"
+    // lab:begin 3B records::put_tombstone  hint="the batch writes a Tombstone state with the region, the peer and removed_by, and deletes the apply state, the copy of the Raft state and the peer's data, but no data of another region"
+    // A region without peers was never initialised, and has no range and no data.
     let state = RegionLocalState {
         state: PeerState::Tombstone as i32,
         region: Some(region.clone()),

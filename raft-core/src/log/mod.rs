@@ -223,7 +223,7 @@ impl<S: Storage> RaftLog<S> {
     /// prevLogTerm, and `commit` is leaderCommit. Returns the last index that this request proves to match the leader's
     /// log, or `None` if the consistency check fails.
     pub fn maybe_append(&mut self, index: u64, log_term: u64, commit: u64, mut entries: Vec<Entry>) -> Option<u64> {
-        // lab:begin 2AB log::maybe_append  hint="on a match, the log holds all the entries, loses entries only from a conflict on, and commits no further than this request proves; otherwise nothing changes"
+        // lab:begin 2AB log::maybe_append  hint="on a match, the log holds all the entries, loses none that may match the leader's log, and commits no further than this request proves; otherwise nothing changes"
         if !self.match_term(index, log_term) {
             return None;
         }
@@ -246,7 +246,7 @@ impl<S: Storage> RaftLog<S> {
     /// The last index at which this log may match another log that has `term` at `index`, and this log's term there.
     /// The term is 0 if it is compacted.
     pub fn find_conflict_by_term(&self, index: u64, term: u64) -> (u64, u64) {
-        // lab:begin 2AB log::find_conflict_by_term  hint="returns the highest index of this log, at most index, whose term is at most term, with its term; a compacted index ends the search and has term 0"
+        // lab:begin 2AB log::find_conflict_by_term  hint="returns the highest index of this log, at most index, at which the two logs can still match, with its term; a compacted index cannot be ruled out and has term 0"
         let mut index = index.min(self.last_index());
         loop {
             match self.term(index) {

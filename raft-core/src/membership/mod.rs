@@ -23,12 +23,11 @@
 //!   leader assumes that any entry it has inherited may be one.
 //! - **No election with an unapplied change** (R-CONF-CAMPAIGN). A node that has not applied a committed change would
 //!   count votes in an outdated configuration.
-//! - **The commit index is recomputed after a change.** A smaller quorum may already have an entry, and no further
-//!   acknowledgement may arrive to trigger its commit.
+//! - **Nothing that a change makes possible waits** for the next message or tick.
 //!
 //! # Removed nodes
 //!
-//! A leader that applies its own removal or demotion sends the commit index to its followers and steps down.
+//! A leader that applies its own removal or demotion steps down. One last message tells its followers the commit index.
 //! Transferring the leadership first is safer: if a group of two removes its leader and that message is lost, the other
 //! node waits forever for the removed node's vote. A removed node does not campaign. Responses from non-members are
 //! rejected, but their requests are handled, because the receiver's configuration may be the outdated one. For the same
@@ -124,7 +123,7 @@ impl<S: Storage> Raft<S> {
 
     /// Starts tracking a new member. Called on every node, whatever its role.
     pub(crate) fn add_node(&mut self, id: u64) {
-        // lab:begin 3A membership::add_node  hint="afterwards the member has a progress with nothing matched, is probed at the end of the log with a nextIndex of at least 1, and counts as recently active"
+        // lab:begin 3A membership::add_node  hint="afterwards the member has a progress that assumes about its log what a new leader would, and check-quorum leaves it time to respond"
         let mut progress = self.tracker.new_progress(self.log.last_index().max(1));
         progress.recent_active = true;
         self.tracker.insert(id, progress);
@@ -143,7 +142,8 @@ impl<S: Storage> Raft<S> {
         if !self.is_leader() {
             return;
         }
-        // lab:begin 3A membership::after_conf_change  hint="commitIndex reflects the new quorum and new members get the log; a leader that is no voter sends commitIndex and steps down; a transfer to a non-voter is aborted"
+        // lab:begin 3A membership::after_conf_change  hint="no commit or replication that the change makes possible waits for a message or a tick; a leader that is no voter steps down, and its followers still get its commitIndex; a transfer to a non-voter is aborted"
+        // A smaller quorum may already have an entry, and no further acknowledgement may arrive to trigger its commit.
         self.maybe_commit();
         self.appends_due = true;
         if !self.tracker.voters().contains(self.id) {

@@ -95,7 +95,7 @@ impl<E: Engine> ApplyWorker<E> {
         removed_by: (u64, u64),
         mut events: Vec<RegionEvent>,
     ) -> Result<()> {
-        // lab:begin 3B apply::write_tombstone was=apply::end  hint="the tombstone is durable, after all earlier writes of the batch; self.destroyed has the peer's report, whose events end with Removed"
+        // lab:begin 3B apply::write_tombstone was=apply::end  hint="the tombstone is durable, and of the writes that waited in the batch, this region's are gone and other regions' survive; self.destroyed has the peer's report, whose events end with Removed"
         put_tombstone(&mut self.batch, region, peer, removed_by);
         self.must_sync = true;
         let (index, term) = removed_by;

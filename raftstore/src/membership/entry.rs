@@ -1,7 +1,7 @@
 //! Encodes a conf change as a log entry, and decodes it.
 //!
 //! The entry holds a `ConfChange` or a `ConfChangeV2` for raft-core. Its context holds the whole command, with the
-//! epoch and the peers' stores. The two must agree. A missing context is an error, never an empty command.
+//! epoch and the peers' stores. The two must agree.
 
 use prost::Message;
 use proto::{
@@ -25,7 +25,8 @@ pub fn changes_of(request: &AdminRequest) -> Option<&[ChangePeerRequest]> {
 pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
     let request = command.admin_request.as_ref()?;
     let changes = changes_of(request)?;
-    // lab:begin 3B membership::encode  hint="V1 for ChangePeer, otherwise V2, whose transition is Explicit for several changes; the context holds the whole encoded command"
+    // lab:begin 3B membership::encode  hint="V1 for ChangePeer, otherwise V2, whose transition is Auto unless Raft would then leave a joint configuration by itself (see Kind::of in raft-core); the context holds the whole encoded command"
+    // With `Auto`, Raft would leave the joint configuration of several changes by an entry that has no command.
     let context = command.encode_to_vec().into();
     Some(match (request.cmd_type(), changes) {
         (AdminCmdType::ChangePeer, [change]) => {
@@ -49,7 +50,8 @@ pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
 /// [`Error::Corrupted`] if the command is missing or contradicts the change; raft-core's error if the entry holds no
 /// conf change.
 pub fn decode(entry: &Entry) -> Result<(RaftCmdRequest, ConfChangeV2)> {
-    // lab:begin 3B membership::decode  hint="the inverse of encode; a context that is empty, does not decode or names other changes is Error::Corrupted"
+    // lab:begin 3B membership::decode  hint="the inverse of encode; anything in the context but a conf change with the same changes, in the same order, is Error::Corrupted"
+    // A missing context is an error, never an empty command.
     let broken = |what: String| Error::Corrupted(format!("conf change at index {}: {what}", entry.index));
     let change = raft_core::decode_conf_change(entry)?;
     if change.context.is_empty() {

@@ -8,7 +8,7 @@
 //! follower  transport     verifies the pairs and writes them to SST files
 //!           peer          accepts the snapshot and reserves its range
 //!           log writer    syncs the state Applying and a copy of the Raft state, then deletes the log and syncs
-//!           worker        deletes the old data, ingests the files, then syncs the state Normal without the copy
+//!           worker        replaces the data, and returns the state to Normal
 //! ```
 //!
 //! Invariants: a peer restores one snapshot at a time (R-SNAP-ONE), and only if the snapshot's region contains this

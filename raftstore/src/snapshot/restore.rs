@@ -2,7 +2,7 @@
 //!
 //! The snapshot's SST files are verified and durable before this starts. The region state on disk is `Applying` from
 //! before the first change until after the last, so a crash in between makes the next start repeat the restore. The
-//! parent module lists the order of all writes.
+//! parent module lists the steps that lead here.
 
 use std::collections::BTreeSet;
 
@@ -47,6 +47,7 @@ pub(crate) fn restore<E: Engine>(kv: &E, mut task: RestoreTask, logger: &Logger)
 
 fn replace_data<E: Engine>(kv: &E, task: &RestoreTask) -> Result<()> {
     // lab:begin 2C snapshot::restore_data  hint="the old and the new range hold only the snapshot's pairs, the state is durably Normal and the copy of the Raft state is gone; no crash leaves Normal with incomplete data"
+    // Delete the old data, ingest the files, and only then sync the state `Normal` without the copy.
     let RestoreTask { id, region, old_range, tables } = task;
     let mut removal = WriteBatch::new();
     let new_range = (region.start_key.clone(), region.end_key.clone());

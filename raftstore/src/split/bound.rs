@@ -51,7 +51,7 @@ pub fn bound_for_raw(key: &[u8]) -> Option<Bytes> {
 /// # Errors
 /// [`Refusal::AdminRefused`] names the first key that is wrong.
 pub fn check_split_keys<'a>(region: &Region, keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), Refusal> {
-    // lab:begin 3B split::check_split_keys  hint="Ok only for one or more encoded keys that ascend strictly and are strictly inside the region; an empty end key is unbounded; otherwise AdminRefused"
+    // lab:begin 3B split::check_split_keys  hint="Ok only for encoded keys that, in their given order, divide the region into two or more nonempty ranges; an empty end key is unbounded; otherwise AdminRefused"
     let refuse = |key: &Bytes, why: &str| {
         let reason = format!("key \"{}\" {why}", key.escape_ascii());
         Err(Refusal::AdminRefused { region_id: region.id, reason })

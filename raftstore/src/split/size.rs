@@ -1,8 +1,7 @@
 //! Estimates a region's size between two scans.
 //!
-//! Owner: the peer. It adds the applied writes to the result of the last scan, in two ways. The estimate for monitoring
-//! and the scheduler drifts, because a put may overwrite a key and a delete may find none. The upper bound counts every
-//! put as new and ignores deletes. It decides when the next scan is due, so a region cannot exceed its limit unnoticed.
+//! Owner: the peer. From the result of the last scan and the writes applied since, it derives an upper bound and an
+//! estimate for monitoring and the scheduler, which drifts. A region must not exceed its limit unnoticed.
 //!
 //! The log does not say how many bytes a delete or a range deletion removes, so removals also lead to a scan.
 //!
@@ -199,7 +198,9 @@ impl RegionSize {
 
     /// Whether the region should be scanned.
     pub fn is_check_due(&self, limits: &SplitLimits) -> bool {
-        // lab:begin 3B split::is_check_due  hint="true if the region was never scanned, or if its upper bound exceeds a maximum and the puts since the last scan reach the split size divided by RECHECK_FRACTION"
+        // lab:begin 3B split::is_check_due  hint="true if the region was never scanned, or if it could exceed a maximum and the puts since the last scan reach the split size divided by RECHECK_FRACTION"
+        // A put may overwrite a key and a delete may find none. So the upper bound decides, which counts every put as
+        // new and ignores deletes.
         let Some((bytes, keys)) = self.checked else { return true };
         let may_be_large =
             bytes + self.since.put_bytes > limits.max_bytes || keys + self.since.put_keys > limits.max_keys;

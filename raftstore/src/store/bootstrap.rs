@@ -34,7 +34,7 @@ pub fn read_ident<E: Engine>(engines: &Engines<E>) -> Result<Option<StoreIdent>>
     let raft: Option<StoreIdent> = read(&engines.raft, Cf::Default, keys::STORE_IDENT)?;
     match (kv, raft) {
         (Some(kv), Some(raft)) if kv == raft => Ok(Some(kv)),
-        // An identity in the Raft engine alone is left by a crash during bootstrap, and was never used.
+        // An identity in the Raft engine alone was never used.
         (None, None) | (None, Some(_)) => Ok(None),
         (Some(kv), None) => Err(Error::Corrupted(format!(
             "the KV engine belongs to {} but the Raft engine is empty. Restore the store's complete, most recent data directory. If it is lost, remove the store \
@@ -62,6 +62,7 @@ pub fn write_ident<E: Engine>(engines: &Engines<E>, ident: &StoreIdent) -> Resul
         };
     }
     // lab:begin 2B bootstrap::write_ident  hint="both engines durably hold the identity; a crash or a failed write at any point leaves a state that read_ident accepts"
+    // The Raft engine comes first: `read_ident` takes an identity there alone for a crash during bootstrap.
     for (engine, cf) in [(&engines.raft, Cf::Default), (&engines.kv, Cf::Raft)] {
         let mut batch = WriteBatch::new();
         batch.put(cf, keys::STORE_IDENT, ident.encode_to_vec());
@@ -103,7 +104,7 @@ pub fn initial_id_count(stores: usize) -> usize {
 }
 
 /// Durably creates this store's peer of an initial region. Returns false and does nothing if the region has changed
-/// since bootstrap, has no peer on this store, or already has a record here, including a tombstone.
+/// since bootstrap, lists no peer on this store, or has ever had one here.
 ///
 /// # Errors
 /// The engine's errors.
@@ -111,7 +112,8 @@ pub fn create_initial_peer<E: Engine>(engines: &Engines<E>, store_id: u64, regio
     if region.region_epoch != Some(INITIAL_EPOCH) || peer_on_store(region, store_id).is_none() {
         return Ok(false);
     }
-    // lab:begin 2B bootstrap::create_initial_peer  hint="if the KV engine has any region state for this id, nothing changes and the result is false; otherwise the region's first records are durable and the result is true"
+    // lab:begin 2B bootstrap::create_initial_peer  hint="if this store has ever had a peer of the region, nothing changes and the result is false; otherwise the region's first records are durable and the result is true"
+    // Any record counts, including a tombstone.
     if engines.kv.get(Cf::Raft, &keys::region_state(region.id))?.is_some() {
         return Ok(false);
     }

@@ -96,10 +96,9 @@ fn finish_snapshot<E: Engine>(
 }
 
 /// Finishes a destruction that a crash interrupted between the tombstone and the deletion of the log (WRITE-ORDER).
-///
-/// A Raft state without a log may belong to a newer, uninitialised peer, whose term and vote must be kept.
 fn clear_tombstone_log<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()> {
     // lab:begin 3B store::clear_tombstone_log was=store::bury_again  hint="the destroyed peer's log and Raft state are durably gone; a newer peer of the region never forgets its term or its vote"
+    // A Raft state without a log may belong to a newer, uninitialised peer, whose term and vote must be kept.
     let raft = &context.engines.raft;
     let state: Option<RaftLocalState> = read(raft, Cf::Default, &keys::raft_state(region_id))?;
     let (start, end) = (keys::raft_log(region_id, 0), keys::raft_log(region_id, u64::MAX));

@@ -1,9 +1,8 @@
 //! Deletes compacted log entries.
 //!
-//! Owner: a background worker. Applying a compaction only moves the truncated index in the apply state, which is not
-//! synced. The entries may be deleted only after that state is durable (invariant WRITE-ORDER); otherwise a restart
-//! would try to replay entries that are gone. The deletion itself need not be durable: entries that reappear after a
-//! crash are below the truncated index, and are never read.
+//! Owner: a background worker. Applying a compaction only moves the truncated index in the apply state. No crash may
+//! lose an applied write (invariant WRITE-ORDER). The deletion itself need not be durable: entries that reappear after
+//! a crash are below the truncated index, and are never read.
 
 use storage::{Cf, Durability, Engine, WriteBatch};
 
@@ -20,7 +19,9 @@ impl<E: Engine> Worker<E> {
         if tasks.is_empty() {
             return Ok(());
         }
-        // lab:begin 2C worker::delete_logs  hint="the tasks' entries are deleted, but only after what was applied is durable; then each peer gets PeerMessage::LogDeleted"
+        // lab:begin 2C worker::delete_logs  hint="the tasks' entries are deleted, and no crash loses an applied write; each peer gets PeerMessage::LogDeleted as the confirmation"
+        // The apply state is not synced when a compaction is applied. The entries may be deleted only after it is
+        // durable; otherwise a restart would try to replay entries that are gone.
         self.engines.kv.sync()?;
         let mut batch = WriteBatch::new();
         for LogGcTask { region_id, entries } in &tasks {

@@ -110,10 +110,10 @@ impl RegionTree {
     ///
     /// # Errors
     /// [`Error::StaleRegion`] if the map has newer information about this region or its keys. [`Error::Overlap`] if
-    /// another region of the same version has some of its keys. [`Error::Moved`] if the region has kept none of its
+    /// it shares a key with another region and neither is newer. [`Error::Moved`] if the region has kept none of its
     /// known keys, which no single split or merge causes: two regions may have the same id.
     pub fn admit(&self, region: &RegionInfo) -> Result<Admission> {
-        // lab:begin 3C region_tree::admit  hint="accepts a heartbeat only if no known version, conf_ver or term of the region is newer and all other overlapping regions have lower versions; those are displaced"
+        // lab:begin 3C region_tree::admit  hint="accepts a heartbeat only if the map knows nothing newer about the region, and every other claim to its keys is older; the regions that it replaces are displaced"
         let known = self.get(region.id());
         if let Some(known) = known {
             let (old, new) = (known.epoch(), region.epoch());

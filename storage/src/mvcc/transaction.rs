@@ -125,7 +125,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     /// Returns the record of how this transaction ended on a key, with its timestamp. `None` if the transaction is
     /// undecided or unknown there.
     pub fn own_write(&self, key: &Key) -> Result<Option<(u64, Write)>> {
-        // lab:begin 4A txn::own_write  hint="this transaction's write record, of any kind; another record at its start_ts with overlapped_rollback counts as its rollback record"
+        // lab:begin 4A txn::own_write  hint="this transaction's write record, of any kind; a rollback that exists only as a flag is returned as the record that the flag stands for"
         let mut found = None;
         self.visit_writes(key, u64::MAX, |commit_ts, write| {
             if commit_ts < self.start_ts {
@@ -174,7 +174,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     /// Returns the version that a reader at `ts` sees: its commit timestamp and its record. `None` if there is none, or
     /// the key was deleted by then.
     pub fn version(&self, key: &Key, ts: u64) -> Result<Option<(u64, Write)>> {
-        // lab:begin 4A txn::version  hint="the newest Put or Delete at or before ts decides, and a Delete gives None; Lock and Rollback records are not versions"
+        // lab:begin 4A txn::version  hint="the record of the value that a reader at ts sees, or None if the key has no value at that time; a record that changes no value does not affect the result"
         let mut found = None;
         self.visit_versions(key, ts, |commit_ts, write| match write.kind() {
             WriteKind::Put => {

@@ -66,8 +66,8 @@ impl View {
     /// Decides what `lock` on `user_key` means for this reader.
     pub fn check_lock(&self, user_key: &[u8], lock: &Lock) -> LockCheck {
         if self.ts == u64::MAX && lock.use_async_commit {
-            // With async commit, a locked primary may already be committed, so the exception for `u64::MAX` does not
-            // apply.
+            // With async commit, no single lock proves that its transaction is uncommitted, so the exception for
+            // `u64::MAX` does not apply.
             return Self { ts: u64::MAX - 1, ..self.clone() }.check_lock(user_key, lock);
         }
         // lab:begin 4B view::check_lock was=view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear"

@@ -24,7 +24,7 @@ pub(crate) fn commit<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock,
 }
 
 fn put_version<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock, commit_ts: u64) {
-    // lab:begin 4B decide::commit  hint="the lock is replaced by a write record at commit_ts that keeps its short value; a lock that changes no value becomes a record of kind Lock"
+    // lab:begin 4B decide::commit  hint="the lock is replaced by a write record at commit_ts, from which readers see exactly the prewritten change; a lock that changes no value is committed too, and readers still see the old value"
     let kind = match lock.kind() {
         LockKind::Put => WriteKind::Put,
         LockKind::Delete => WriteKind::Delete,

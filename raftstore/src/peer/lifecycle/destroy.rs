@@ -1,8 +1,8 @@
 //! How a peer learns of its removal, and how it is destroyed.
 //!
 //! A peer either applies its own removal, or misses it and is notified: by a member, by a message for its successor on
-//! the same store, or by the scheduler. Only a newer `conf_ver` or a larger peer id counts as evidence. A notice from
-//! an unknown sender only makes the peer check with the members and the scheduler.
+//! the same store, or by the scheduler. A notice counts only if it proves the removal. One from an unknown sender only
+//! makes the peer check with the members and the scheduler.
 //!
 //! ```text
 //! notified             ─→ the peer stops; the apply worker writes the tombstone after the queued entries
@@ -119,6 +119,7 @@ impl<E: Engine> Peer<E> {
             return Verdict::Handle; // both know the same members
         }
         // lab:begin 3B destroy::verdict  hint="only proof of this peer's removal destroys it, and an unknown sender's claim is checked first; a late message has no effect; a sender that was provably removed is told; no other message is lost"
+        // Only a newer `conf_ver` or a larger peer id counts as evidence.
         if to > self.peer.id {
             return match self.is_known_member(message.from_peer) {
                 true => Verdict::Destroy("a newer peer of the region replaces it on this store"),
@@ -164,7 +165,7 @@ impl<E: Engine> Peer<E> {
 
     /// Starts to destroy a peer that has missed its removal.
     pub(crate) fn start_destroy(&mut self, reason: &'static str, effects: &mut Effects<E>) {
-        // lab:begin 3B destroy::start_destroy was=destroy::leave  hint="the peer stops, and the apply worker gets a DestroyTask with its known conf_ver; nothing happens if it has already stopped or a restore is running"
+        // lab:begin 3B destroy::start_destroy was=destroy::leave  hint="the peer stops, and the apply worker gets a DestroyTask with its known conf_ver; no data is written after the tombstone, no peer is destroyed twice, and a failed restore keeps no peer alive"
         if !self.is_serving() || (self.snapshots.restoring.is_some() && !self.restore_failed()) {
             return; // a restore would write after the tombstone; the peer will be notified again
         }
@@ -182,7 +183,7 @@ impl<E: Engine> Peer<E> {
         if event.kind != EventKind::Removed {
             return;
         }
-        // lab:begin 3B destroy::on_peer_removed was=destroy::tell_end  hint="the peer is stopped in Lifecycle::Clearing, and the log writer gets a task that deletes its log, under a new last Ready number"
+        // lab:begin 3B destroy::on_peer_removed was=destroy::tell_end  hint="the peer is stopped in Lifecycle::Clearing, and the log writer gets a task that deletes its log, whose report and no earlier one makes the peer gone"
         info!(self.logger, "destroyed the peer"; "index" => event.index);
         self.stop(Lifecycle::Clearing);
         self.context.metrics.peers_destroyed.inc();

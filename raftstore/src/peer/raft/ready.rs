@@ -45,7 +45,7 @@ impl Readies {
 
 impl<E: Engine> Peer<E> {
     pub(crate) fn handle_ready(&mut self, effects: &mut Effects<E>) -> Result<()> {
-        // lab:begin 2B peer::handle_ready  hint="takes one Ready and delivers every part: term, role, messages, read states, committed entries with their proposals, and what must be persisted; does not call advance"
+        // lab:begin 2B peer::handle_ready  hint="takes one Ready and delivers every part: term, role, messages, read states, committed entries with their proposals, and what must be persisted; Raft counts nothing as durable or applied before it is"
         let mut ready = self.node.ready();
         if let Some(hard_state) = &ready.hard_state {
             self.leadership.term = hard_state.term;

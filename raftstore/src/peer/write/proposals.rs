@@ -67,7 +67,7 @@ impl Proposals {
     }
 
     /// Fails the proposals that a snapshot makes obsolete. The result of one that the snapshot covers is unknown. One
-    /// with a higher index and an older term can never be committed.
+    /// that can no longer be committed is stale.
     fn fail_covered(&mut self, id: SnapshotId) {
         for proposal in std::mem::take(&mut self.proposed) {
             match proposal.index > id.index {
@@ -89,11 +89,10 @@ impl Proposals {
     }
 
     /// Returns the proposals that these committed entries confirm, and fails those that can no longer be committed.
-    ///
-    /// Terms never decrease along a log, so a committed entry of a later term rules out every remaining proposal of an
-    /// earlier term. Its client need not wait until the log reaches its index again, which may never happen.
     pub(crate) fn take_decided(&mut self, entries: &[Entry]) -> Vec<Proposal> {
         // lab:begin 2B proposals::take_decided  hint="returns the proposals whose index and term are both committed; those that can never be committed fail with StaleCommand; all others stay queued"
+        // Terms never decrease along a log, so a committed entry of a later term rules out every remaining proposal of
+        // an earlier term. Its client need not wait until the log reaches its index again, which may never happen.
         let mut won = Vec::new();
         for entry in entries {
             while self.proposed.front().is_some_and(|p| (p.term, p.index) <= (entry.term, entry.index)) {

@@ -1,8 +1,7 @@
 //! Region balancing (project 3C): moves replicas from the stores with the most data to those with the least.
 //!
-//! A move reduces the difference between two stores by twice the region's weight. It is made only if the source remains
-//! the heavier store, so that the region does not move back (P-BACK). Small differences are tolerated, because every
-//! move costs a snapshot.
+//! A move is made only if the source remains the heavier store, so that the region does not move back (P-BACK). Small
+//! differences are tolerated, because every move costs a snapshot.
 //!
 //! Two more rules avoid needless moves. A store without a surplus is never a source: if it stood in for a heavier store
 //! that is busy, it would soon get a replica back. And a source prefers the region with the lightest target, because a
@@ -53,6 +52,7 @@ pub(crate) fn select_target<'v>(view: &'v View<'_>, region: &RegionInfo, from: &
 /// Whether it is worth moving a region of weight `region` from a store of weight `from` to a store of weight `to`.
 pub(super) fn should_balance(from: u64, to: u64, region: u64) -> bool {
     // lab:begin 3C balance_regions::should_balance was=balance_regions::gains  hint="true if and only if the source is still the heavier store after the move, and the difference before it exceeds 1/TOLERANCE of the source's weight"
+    // A move reduces the difference between two stores by twice the region's weight.
     let difference = from.saturating_sub(to);
     difference > 2 * region && difference * TOLERANCE > from
     // lab:end

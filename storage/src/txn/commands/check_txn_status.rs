@@ -4,9 +4,8 @@
 //! Invariant: a reported outcome is final, whichever requests of the transaction arrive later. An async-commit lock
 //! does not expire here, because its secondaries decide the outcome.
 //!
-//! `MinCommitTSPushed` lets the caller read past the transaction's locks. It may if the lock's `min_commit_ts` is above
-//! `caller_start_ts`, whichever request raised it, or if it reads the latest commit (`u64::MAX`). A writer sends 0, and
-//! never may.
+//! `MinCommitTSPushed` lets the caller read past the transaction's locks, which must not change its snapshot. A reader
+//! of the latest commit (`u64::MAX`) always may. A writer sends 0, and never may.
 //!
 //! Clients prewrite regions concurrently, so a live transaction may lock its primary last.
 //! [`orphans`](crate::ext::orphans) distinguishes it from an abandoned one.
@@ -103,6 +102,7 @@ fn with_lock<R: Reader>(
         return Ok((CheckTxnStatusResponse { lock_ttl, lock_info, ..Default::default() }, Vec::new()));
     }
     // lab:begin 4C check_txn_status::with_lock  hint="an expired lock is gone, and its transaction can never commit unless only a pessimistic lock was being resolved; a live one is reported, and cannot commit into the snapshot of a reader that may pass it"
+    // A reader may pass a live lock whose `min_commit_ts` is above `caller_start_ts`, whichever request raised it.
     if lock.is_expired(request.current_ts) {
         if request.resolving_pessimistic_lock && lock.is_pessimistic() {
             txn.delete_lock(key);
