@@ -54,14 +54,14 @@ for proposal in std::mem::take(&mut self.proposed) {
 won
 // lab:end
 
-// lab:begin 2B apply::apply_entries  hint="the proposals are searched, that of a failed entry is dropped, and nothing is counted"
+// lab:begin 2B apply::apply_entries  hint="the proposals are searched, and nothing is counted"
 for entry in entries {
+    let outcome = self.execute(region, &entry)?;
     let position = proposals.iter().position(|proposal| proposal.index == entry.index);
     let waiting = match position.and_then(|at| proposals.remove(at)) {
         Some(proposal) => proposal.waiting,
         None => Waiting::Nobody,
     };
-    let outcome = self.execute(region, &entry)?;
     region.state.applied_index = entry.index;
     region.changed = true;
     self.queue_response(waiting, outcome);

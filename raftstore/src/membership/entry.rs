@@ -25,7 +25,7 @@ pub fn changes_of(request: &AdminRequest) -> Option<&[ChangePeerRequest]> {
 pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
     let request = command.admin_request.as_ref()?;
     let changes = changes_of(request)?;
-    // lab:begin 3B membership::encode  hint="V1 for ChangePeer, otherwise V2, whose transition is Auto unless Raft would then leave a joint configuration by itself (see Kind::of in raft-core); the context holds the whole encoded command"
+    // lab:begin 3B membership::encode  hint="V1 for ChangePeer, otherwise V2, whose transition is Explicit for several changes; the context holds the whole encoded command"
     // With `Auto`, Raft would leave the joint configuration of several changes by an entry that has no command.
     let context = command.encode_to_vec().into();
     Some(match (request.cmd_type(), changes) {
