@@ -1,12 +1,13 @@
 // The table below the map: the logs side by side with the term in each cell, or the replicas of all regions.
 
-const COLUMNS = 14, WIDE_COLUMNS = 8;
+const COLUMNS = 14, WIDE_COLUMNS = 8, FEWEST_COLUMNS = 4;
 
-function drawLogs() {
+/** Draws the newest entries, as many as fit. */
+function drawLogs(columns = isBareGroup ? WIDE_COLUMNS : COLUMNS) {
   const peers = run.picture.stores.map(store => ({ store, peer: peerOf(store) })).filter(({ peer }) => peer);
   const newest = Math.max(0, ...peers.map(({ peer }) => peer.last));
   const oldest = Math.min(...peers.flatMap(({ peer }) => peer.log.slice(0, 1).map(([index]) => index)), newest + 1);
-  const first = Math.max(oldest, newest - (isBareGroup ? WIDE_COLUMNS : COLUMNS) + 1);
+  const first = Math.max(oldest, newest - columns + 1);
   const indices = Array.from({ length: newest - first + 1 }, (_, at) => first + at);
   const rows = peers.map(({ store, peer }) => {
     const log = new Map(peer.log.map(([index, ...entry]) => [index, entry]));
@@ -24,6 +25,7 @@ function drawLogs() {
   $('logs').replaceChildren(el('table', {},
     el('tr', {}, el('th', {}, 'Log index'), ...indices.map(index => el('th', { className: 'index' }, index))), ...rows,
     el('tr', { hidden: isBareGroup }, el('th', {}, 'Command'), ...indices.map(index => el('td', { className: 'none says', title: says(index) }, says(index))))));
+  if ($('logs').scrollWidth > $('logs').clientWidth && indices.length > FEWEST_COLUMNS) drawLogs(indices.length - 1);
 }
 
 function drawPlacement() {

@@ -32,7 +32,7 @@ Object.assign(SCENARIOS, {
   },
   'a-move': {
     title: '3B: a move and a split under writes', stores: 4, list: ['wait 2000', 'writes', 'wait 600'],
-    story: ['A client keeps writing <b>apple</b> and <b>plum</b>. Press <b>Play</b>.', 'Move a replica: under <b>⋯</b>, add one on store 4, wait until it votes, and remove that of store %leader, the leader. Then enter the key <b>m</b>, and press <b>Split</b>. When does the client have to retry?'],
+    story: ['Clients keep writing <b>apple</b> and <b>plum</b>. Press <b>Play</b>.', 'Move a replica: under <b>⋯</b>, add one on store 4, wait until it votes, and remove that of store %leader, the leader. Then enter the key <b>m</b>, and press <b>Split</b>. Which entries do these changes add to the log? Does any write fail?'],
   },
   'two-sides': {
     title: '3B: network partition', stores: 5, list: ['wait 2000', 'add 4', 'wait 2500', 'add 5', 'wait 2500', 'cut 1 3', 'cut 1 4', 'cut 1 5', 'cut 2 3', 'cut 2 4', 'cut 2 5'],

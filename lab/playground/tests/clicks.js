@@ -95,6 +95,7 @@ try {
   check('writes lead to a compaction', stages().includes('compaction'));
   await click([...document.querySelectorAll('#stores button')].find(button => button.textContent === 'Restart'));
   check('a snapshot brings the follower back', await until('news', () => $('events').textContent.includes('state Normal again')));
+  check('whose old entries are gone', run.picture.stores.some(store => store.peers[0].log.length === 0));
 
   await open('a-move');
   const choose = (store, action) => {

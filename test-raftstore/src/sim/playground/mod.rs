@@ -149,7 +149,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// From now on, a client writes one value after another.
+    /// From now on, clients write one value after another.
     pub fn start_writing(&mut self) {
         self.playground.next_write.get_or_insert(0);
     }

@@ -74,7 +74,8 @@ impl Simulation {
 
     fn peer_picture(&self, store: &SimStore, peer: &PeerView) -> Value {
         let region = peer.key.region;
-        let first = (peer.truncated + 1).max((peer.last + 1).saturating_sub(LOG_LENGTH));
+        // During a restore, the log already starts after the snapshot.
+        let first = peer.log.first().max((peer.last + 1).saturating_sub(LOG_LENGTH));
         let log = (first..=peer.last).map(|index| {
             let term = peer.log.term(index).unwrap_or_default();
             let is_durable =
