@@ -23,7 +23,7 @@ pub const EDITION: u32 = 2;
 pub struct Stamp {
     /// The edition of the given code.
     pub edition: u32,
-    /// The first project to write, if the earlier ones are solved.
+    /// The first project to write, if the earlier ones were handed out solved. An upgrade never changes this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
     /// The last project of a partial handout.

@@ -6,15 +6,26 @@ pub(crate) struct Retyped {
     earlier_parameter: &'static str,
     /// The statement with which the grader restores the earlier type.
     pub(crate) conversion: &'static str,
-    /// The function that took the earlier type, and the one that an upgraded solution calls instead.
-    pub(crate) callee: (&'static str, &'static str),
+    /// The function that took the earlier type.
+    earlier_callee: &'static str,
+    /// The module and name of the function that takes the new type.
+    callee: (&'static str, &'static str),
+}
+
+impl Retyped {
+    /// The solution for the new type. A call by an imported name gets the whole path.
+    pub(crate) fn upgraded(&self, code: &str) -> String {
+        let (earlier, (module, name)) = (self.earlier_callee, self.callee);
+        code.replace(&format!("::{earlier}"), &format!("::{name}")).replace(earlier, &format!("{module}::{name}"))
+    }
 }
 
 const CHANGES: [Retyped; 1] = [Retyped {
     exercise: "peer::propose",
     earlier_parameter: "write: Write,",
     conversion: "let write = write.write; ",
-    callee: ("encode_write", "encode_proposed_write"),
+    earlier_callee: "encode_write",
+    callee: ("crate::entry", "encode_proposed_write"),
 }];
 
 /// How the parameter of `exercise` has changed from the student's file to the given one, if it has.

@@ -16,6 +16,11 @@ pub fn marked(code: &str, step: &str) -> String {
     format!("{}{MARK}{step}\n{code}", &code[..code.len() - code.trim_start_matches(' ').len()])
 }
 
+/// Whether the code of an exercise has a mark.
+pub fn is_marked(code: &str) -> bool {
+    code.contains(MARK)
+}
+
 /// The steps of one project that were taken.
 #[derive(Default)]
 pub struct Taken {
@@ -30,8 +35,8 @@ impl Taken {
         let marks = pieces.flat_map(str::lines).filter_map(|line| line.trim().strip_prefix(MARK));
         let marks = BTreeSet::from_iter(marks);
         let written = project.exercises.iter().filter(|step| !matches!(StepKind::of(step), StepKind::Checkpoint(_)));
-        let is_marked = |step: &&String| marks.contains(&*format!("{} {step}", tag_of(project)));
-        let steps = Vec::from_iter(written.clone().filter(is_marked).cloned());
+        let is_taken = |step: &&String| marks.contains(&*format!("{} {step}", tag_of(project)));
+        let steps = Vec::from_iter(written.clone().filter(is_taken).cloned());
         let clusters = Vec::from_iter(project.tests.iter().filter(|test| test.cluster));
         let share = (clusters.len() * steps.len()).div_ceil(written.count().max(1));
         let tests = steps.iter().flat_map(|step| project.tests_of(step)).chain(clusters.into_iter().take(share));

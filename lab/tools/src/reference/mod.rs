@@ -6,7 +6,10 @@ use std::{fs, path::Path};
 
 use crate::{
     error::{Error, Result, at},
-    handout::additions::{self, Addition},
+    handout::{
+        additions::{self, Addition},
+        tools,
+    },
     labs::{Labs, StepKind},
     markers::{self, Marked, Markers, Region, taken},
     release,
@@ -31,7 +34,7 @@ pub fn run(work: &Path, wanted: &str, take: bool) -> Result<String> {
     if student::is_handout(tree::root()) {
         return Err(Error::Usage("a handout has no reference; run this in the tinykv-rs repository".to_owned()));
     }
-    check_edition(work)?;
+    let stamp = stamp_of(work)?;
     let reference = Reference::find(wanted)?;
     let (path, name) = (work.join(&reference.file), format!("{} {}", reference.region.tag, reference.region.name));
     let missing = || {
@@ -44,13 +47,15 @@ pub fn run(work: &Path, wanted: &str, take: bool) -> Result<String> {
     let file = Marked { regions: markers::regions_in(&text), text };
     let region = file.regions.iter().find(|it| format!("{} {}", it.tag, it.name) == name).ok_or_else(missing)?;
     let (own, place) = (file.piece(region), format!("{}:{}", reference.file, region.begin + 1));
+    let steps = reference.steps.join(" and ");
     if !take {
         let (own, code) = (unindented(&own), unindented(&reference.code));
-        let offer = "To use it in place of yours, for no points, add TAKE=1.";
+        let offer = format!("To use it in place of yours, add TAKE=1. You then get no points for {steps}.");
         return Ok(format!("Your {name}, in {place}:\n\n{own}\nThe reference:\n\n{code}\n{offer}\n"));
     }
+    check_version(work, &stamp)?;
     let code = reference.steps.iter().fold(reference.code, |code, step| taken::marked(&code, step));
-    let mut report = format!("{place} now has the reference, which earns no points.\n");
+    let mut report = format!("{place} now has the reference. You get no points for {steps}.\n");
     if own != code && !markers::is_stub(&region.tag, &region.name, &own) {
         report += &format!("Your code is in {}.\n", keep(work, region, &own)?);
     }
@@ -77,11 +82,22 @@ impl Reference {
     }
 }
 
-/// Fails unless `work` is a guided handout for which this tree's exercises are written.
-fn check_edition(work: &Path) -> Result<()> {
+/// Fails if `work` is from another version of this tree: its given code may lack what the reference calls, and its
+/// tools may not know the mark.
+fn check_version(work: &Path, stamp: &Stamp) -> Result<()> {
+    let version = tree::read_if_present(&work.join(tools::VERSION))?.unwrap_or_default();
+    if version.trim_ascii() == tools::version()?.as_bytes() {
+        return Ok(());
+    }
+    let (work, through) = (release::quoted(work), stamp.through.as_deref().unwrap_or(release::FULL));
+    Err(Error::Usage(format!("{work} is from another version; run `make upgrade WORK={work} THROUGH={through}` first")))
+}
+
+/// The stamp of `work`, if that is a guided handout of this edition.
+fn stamp_of(work: &Path) -> Result<Stamp> {
     let (cause, remedy) = match Stamp::read(work)? {
         Some(stamp) if stamp.design.is_some() => ("is of the design track", "its references are in lab/design"),
-        Some(stamp) if stamp.edition == stamp::EDITION => return Ok(()),
+        Some(stamp) if stamp.edition == stamp::EDITION => return Ok(stamp),
         Some(_) => ("has another edition", "check out the commit that made it"),
         None => ("is not a handout", "set WORK to the directory that has your work"),
     };

@@ -14,6 +14,7 @@ fn with_exercise(code: &str) -> String {
 fn handout(code: &str) -> tempfile::TempDir {
     let work = tempfile::tempdir().unwrap();
     tree::write(&work.path().join(FILE), &with_exercise(code)).unwrap();
+    tree::write(&work.path().join(tools::VERSION), &tools::version().unwrap()).unwrap();
     Stamp::write(work.path(), None, Some("2c"), false).unwrap();
     work
 }
@@ -44,7 +45,9 @@ fn taken_code_is_marked_and_what_it_replaces_is_kept_once() {
         assert_eq!(marks(&read(FILE)), [true, false]);
         assert_eq!(tree::walk(&work.path().join(KEPT)).unwrap(), ["2B-peer-persist-1.txt"]);
     }
-    run(work.path(), "+persist", true).unwrap();
+    assert!(
+        run(work.path(), "+persist", true).unwrap().contains("no points for 2B peer::persist and 2C +peer::persist")
+    );
     assert_eq!(marks(&read(FILE)), [true, true]);
     assert_eq!(read(&format!("{KEPT}/2B-peer-persist-1.txt")), "attempt()\n");
     assert!(read(FILE).ends_with("// lab:end\r\n}\r\nfn mine() {}\r\n"));
@@ -63,4 +66,12 @@ fn a_wrong_directory_or_exercise_is_an_error_with_a_remedy() {
         let error = run(&work.path().join(directory), exercise, true).unwrap_err().to_string();
         assert!(error.contains(remedy), "{error}");
     }
+}
+
+#[test]
+fn a_handout_of_another_version_is_upgraded_before_it_takes_anything() {
+    let work = handout("attempt()");
+    fs::remove_file(work.path().join(tools::VERSION)).unwrap();
+    assert!(run(work.path(), "persist", true).unwrap_err().to_string().ends_with("THROUGH=2c` first"));
+    assert!(run(work.path(), "persist", false).unwrap().contains("attempt()"));
 }

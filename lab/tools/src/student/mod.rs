@@ -35,10 +35,13 @@ use crate::{
     error::{Error, Result},
     grade::{
         given::{self, Texts},
-        submission::{Submission, decode},
+        submission::{Submission, decode, stamp_of},
     },
     labs::{Labs, Project},
-    markers::{Markers, is_stub, pieces_of, tag_of, taken::Taken},
+    markers::{
+        Markers, is_stub, pieces_of, tag_of,
+        taken::{self, Taken},
+    },
     stamp::Stamp,
     tree,
 };
@@ -118,6 +121,8 @@ pub struct Lab<'a> {
     given: Texts,
     /// The markers in those.
     markers: Markers,
+    /// See [`Stamp::from`].
+    from: Option<String>,
 }
 
 impl<'a> Lab<'a> {
@@ -129,7 +134,8 @@ impl<'a> Lab<'a> {
             return if had_one { Err(missing()) } else { Ok(None) };
         };
         let markers = if labs.projects.is_empty() { Markers::default() } else { Markers::of(labs, &given)? };
-        Ok(Some(Self { root: root.to_owned(), labs, given, markers }))
+        let from = stamp_of(root).and_then(|stamp| stamp.from);
+        Ok(Some(Self { root: root.to_owned(), labs, given, markers, from }))
     }
 
     /// Whether its solutions are in Rust.
@@ -140,8 +146,12 @@ impl<'a> Lab<'a> {
     /// The projects that the student writes. `FROM` and `make blank` hand out the others with their solution.
     fn projects(&self) -> Vec<&'a Project> {
         let pieces = self.markers.files().flat_map(|file| file.regions.iter().map(move |it| (it, file.piece(it))));
-        let open = Vec::from_iter(pieces.filter(|(it, code)| is_stub(&it.tag, &it.name, code)).map(|(it, _)| &it.tag));
-        self.labs.all().filter(|project| project.is_design() || open.contains(&&tag_of(project))).collect()
+        let open = pieces.filter(|(it, code)| is_stub(&it.tag, &it.name, code) || taken::is_marked(code));
+        let open = Vec::from_iter(open.map(|(it, _)| &it.tag));
+        // Project ids sort in the order of the course.
+        let is_open =
+            |it: &Project| open.contains(&&tag_of(it)) && self.from.as_ref().is_none_or(|from| it.id >= *from);
+        self.labs.all().filter(|project| project.is_design() || is_open(project)).collect()
     }
 
     fn submission(&self) -> Submission {

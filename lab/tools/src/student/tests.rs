@@ -191,6 +191,21 @@ fn a_taken_exercise_earns_no_points_but_is_done() {
 }
 
 #[test]
+fn the_stamp_and_not_the_last_release_decides_where_a_student_starts() {
+    let handout = Handout::new();
+    let root = handout.directory.path();
+    let projects = || Vec::from_iter(handout.lab().projects().iter().map(|project| project.id.clone()));
+    crate::stamp::Stamp::write(root, Some("2ab"), None, false).unwrap();
+    assert_eq!(projects(), ["2ab"]);
+    for step in ["2AA one", "2AA two"] {
+        handout.solve(&step.replace(' ', ": "), &crate::markers::taken::marked("a()", step));
+    }
+    given::record(root).unwrap();
+    crate::stamp::Stamp::write(root, None, None, false).unwrap();
+    assert_eq!(projects(), ["2aa", "2ab"]);
+}
+
+#[test]
 fn an_addition_and_a_checkpoint_are_steps_and_the_first_step_names_the_chapter() {
     let mut handout = Handout::new();
     let labs = LABS

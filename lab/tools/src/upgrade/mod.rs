@@ -92,6 +92,8 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     let old = stamp_of(release, work)?;
     // Work that was correct before the upgrade must keep its points.
     new.bans_batch_calls = old.bans_batch_calls;
+    // A class's release may start at another project than this student did.
+    new.from.clone_from(&old.from);
     match resumed {
         Some(report) if old == new => return Ok(report),
         report => print!("{}", report.unwrap_or_default()),

@@ -179,7 +179,7 @@ impl Graded {
                     continue;
                 };
                 let piece = match retyped::between(code, code_of(home, &new[*home]), name) {
-                    Some(change) => piece.replace(change.callee.0, change.callee.1),
+                    Some(change) => change.upgraded(piece),
                     None => piece.clone(),
                 };
                 if graded.exercises.insert(id.clone(), piece).is_some() {

@@ -83,7 +83,10 @@ fn results(score: u32, output: &str, tests: &[Value], leaderboard: &[Value]) -> 
 fn test(project: &Graded, mark: &Mark) -> Value {
     let refusal = project.refusal.as_ref().and_then(|it| it.lines().next()).map(|it| format!("not run: {it}"));
     let is_charged = project.passed(mark) && mark.points < mark.possible;
-    let share = is_charged.then(|| "it passed, but shares the cost of a cause that other tests show".to_owned());
+    let share = is_charged.then(|| match project.scoring {
+        Some(_) => "it passed, but shares the cost of a cause that other tests show".to_owned(),
+        None => "it passed, but an exercise that was taken from the reference forfeits its points".to_owned(),
+    });
     let reason = refusal.or(share).unwrap_or_else(|| mark.reason().join("\n"));
     json!({
         "name": mark.name,
