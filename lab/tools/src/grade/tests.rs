@@ -312,3 +312,20 @@ fn a_batch_call_costs_its_exercise_only_in_project_1_and_only_if_the_stamp_bans_
         assert_eq!(graded("1", &format!("log(\"{call}\") // {call}"), &format!("#[test]\n{helper}")), (0, vec![]));
     }
 }
+
+#[test]
+fn a_taken_exercise_forfeits_its_points_in_the_grade() {
+    let labs = Labs::load().unwrap();
+    let (project, markers, upload) =
+        (labs.project("4b").unwrap(), Markers::load(&labs).unwrap(), tempfile::tempdir().unwrap());
+    for (name, file) in markers.iter() {
+        let mark =
+            |region: &crate::markers::Region| crate::markers::taken::marked(&file.piece(region), "4B view::check_lock");
+        tree::write(&upload.path().join(name), &file.with(|it| (it.name == "view::check_lock").then(|| mark(it))))
+            .unwrap();
+    }
+    let taken = super::submission::Submission::read(upload.path(), &markers).taken(project);
+    let graded = marks(project, project, None, |_| true).without(&taken);
+    assert_eq!((graded.points, graded.possible), (project.points() - 10, project.points()));
+    assert!(graded.replaced[0].contains("view::check_lock"), "{:?}", graded.replaced);
+}
