@@ -10,6 +10,7 @@ use crate::{
     labs::{Project, StepKind, Test},
     markers::Region,
     release,
+    test_project::wrap::wrapped,
 };
 
 /// Set for the commands of `make watch`, which shows the next step itself.
@@ -188,7 +189,9 @@ pub fn page(lab: &Lab, chosen: &[&Project]) -> Result<String> {
     if !lab.labs.later.is_empty() {
         page += &format!("in later releases: {}\n", lab.labs.later.join(", "));
     }
-    page.extend(projects.iter().filter_map(|it| Some(format!("{}: {}\n", it.id, lab.taken(it).note()?))));
+    page.extend(
+        projects.iter().filter_map(|it| Some(wrapped(&format!("{}: {}", it.id, lab.taken(it).note()?)) + "\n")),
+    );
     page += &stale_notice(lab, projects.iter().copied());
     #[cfg(feature = "guided")]
     let page = page + &crate::hunt::offers(&lab.root, lab.labs, |it| Results::load(lab, it).is_done(it))?;
