@@ -273,6 +273,7 @@ mod tests {
         assert_eq!(disks.step_trial(&mut sim).unwrap_err().id, "L-DISK");
     }
 
+    #[allow(clippy::disallowed_methods, reason = "one message for each request")]
     #[test]
     fn a_reduced_quota_rejects_no_write_behind_a_stalled_log() {
         let mut sim = settled(3, 3);
