@@ -13,6 +13,7 @@ pub mod error;
 mod grade;
 #[cfg(feature = "full")]
 mod handout;
+#[cfg(feature = "guided")]
 mod hints;
 #[cfg(feature = "guided")]
 mod hunt;
@@ -70,6 +71,7 @@ pub enum Command {
         name: String,
     },
     /// Show the contract of an exercise, and further hints in steps.
+    #[cfg(feature = "guided")]
     Hint {
         /// The name in the exercise's marker, or its last part, such as `tick_election`.
         exercise: String,
@@ -122,6 +124,7 @@ pub fn run(command: Command) -> error::Result<()> {
         Command::Student(command) => student::run(tree::root(), &student::labs()?, command),
         Command::ReplayTest { name } => test_project::replay(&name),
         Command::ShrinkTest { name } => test_project::shrink(&name),
+        #[cfg(feature = "guided")]
         Command::Hint { exercise, step } => hints::show(&exercise, step),
         Command::Upgrade { work } => upgrade::command(&work, &upgrade::Choice::default()),
         Command::UpgradeTo { work, choice } => upgrade::command(&work, &choice),

@@ -133,7 +133,7 @@ fn algorithm(id: &str, step: &str) -> Result<Option<String>> {
 }
 
 /// The title of a step's section, in a chapter and in its companion.
-pub fn heading(step: &str) -> String {
+fn heading(step: &str) -> String {
     match StepKind::of(step) {
         StepKind::Addition(name) => format!("Addition to `{name}`"),
         StepKind::Exercise(name) | StepKind::Checkpoint(name) => format!("`{name}`"),
@@ -149,6 +149,11 @@ fn pages(directory: &str) -> Result<Vec<(String, String)>> {
         Vec::from_iter(names.filter_map(|it| Some((it.split_once('-')?.0.to_owned(), format!("{directory}{it}")))));
     pages.sort();
     Ok(pages)
+}
+
+/// Where a step's specification is, in words.
+pub fn section_to_read(id: &str, step: &str) -> Result<Option<String>> {
+    Ok(specification(id, step)?.map(|page| format!("{page}, section {}", heading(step).replace('`', ""))))
 }
 
 /// The page and line of a step's heading, in a chapter of the project with this id.

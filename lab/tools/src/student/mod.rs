@@ -86,6 +86,7 @@ pub fn run(root: &Path, labs: &Labs, command: Command) -> Result<()> {
 }
 
 /// Shows the hints of the exercise that `make progress` names.
+#[cfg(feature = "guided")]
 pub fn hint(step: usize) -> Result<()> {
     let (labs, example) = (labs()?, "Example: make hint EXERCISE=raw::get");
     let next = Lab::open(tree::root(), &labs)?.map(|lab| progress::next(&lab, &lab.projects())).transpose()?.flatten();

@@ -6,7 +6,6 @@ use super::{Lab, Results};
 use crate::{
     error::Result,
     grade::submission::Submission,
-    hints,
     labs::{Project, StepKind, Test},
     markers::Region,
     release,
@@ -110,10 +109,8 @@ fn next_exercise<'a>(
         if let Some(&(file, region)) = edited {
             let line = submission.piece(region).map_or(region.begin + 1, |code| code.line);
             details.push(("edit", format!("{file}:{line}")));
-            let section = hints::specification(&project.id, name)?;
-            details.extend(
-                section.map(|page| ("read", format!("{page}, section {}", hints::heading(name).replace('`', "")))),
-            );
+            #[cfg(feature = "guided")]
+            details.extend(crate::hints::section_to_read(&project.id, name)?.map(|section| ("read", section)));
             details.push(("hint", format!("make hint EXERCISE={}/{name}", project.id)));
         }
         let command = format!("{} EXERCISE={name}", project.make_target());

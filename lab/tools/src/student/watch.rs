@@ -22,7 +22,6 @@ use super::{
 use crate::{
     error::{Error, Result, at},
     grade::given::{self, Texts},
-    hints,
     labs::Project,
     tree,
 };
@@ -80,7 +79,9 @@ pub(super) fn footer(lab: &Lab, step: &Step) -> String {
 
 /// Serves the keyboard until the files differ from `tested`, or the student reruns or quits.
 fn wait(lab: &Lab, step: &Step, tested: &Texts, events: &Receiver<()>) -> ControlFlow<()> {
-    let (keys, mut hints_shown, mut compared) = (Keys::open(), 0, Instant::now());
+    let (keys, mut compared) = (Keys::open(), Instant::now());
+    #[cfg(feature = "guided")]
+    let mut hints_shown = 0;
     let choices = if keys.is_some() { "h: next hint / l: list / r: rerun / q: quit" } else { "Ctrl-C stops." };
     println!("Waiting for a save. {choices}");
     loop {
@@ -97,10 +98,11 @@ fn wait(lab: &Lab, step: &Step, tested: &Texts, events: &Receiver<()>) -> Contro
                 (b'r', _) => return ControlFlow::Continue(()),
                 (b'l', _) => print!("\n{}", progress::steps(lab, step.project)),
                 (b'h', None) => println!("\nOnly exercises have hints."),
+                #[cfg(feature = "guided")]
                 (b'h', Some(exercise)) => {
                     hints_shown += 1;
                     println!();
-                    hints::show(exercise, hints_shown).unwrap_or_else(|error| eprintln!("error: {error}"));
+                    crate::hints::show(exercise, hints_shown).unwrap_or_else(|error| eprintln!("error: {error}"));
                 }
                 _ => continue,
             }
