@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::{
     bugs::{self, Texts},
     error::{Error, Result},
-    markers::{Markers, Region},
+    markers::{Marked, Markers, Region},
     student, tree,
 };
 
@@ -56,4 +56,19 @@ pub fn load(solution: &Markers) -> Result<Vec<Addition>> {
         additions.extend(edited.into_iter().map(|(exercise, before)| Addition { tag: tag.clone(), exercise, before }));
     }
     Ok(additions)
+}
+
+/// The reference of an exercise, and the steps that it solves. It lacks its addition if `is_left_out` says so.
+pub fn solution(
+    additions: &[Addition],
+    file: &Marked,
+    region: &Region,
+    is_left_out: impl Fn(&Addition) -> bool,
+) -> (String, Vec<String>) {
+    let own = format!("{} {}", region.tag, region.name);
+    match additions.iter().find(|it| it.extends(region)) {
+        Some(addition) if is_left_out(addition) => (addition.before.clone(), vec![own]),
+        Some(addition) => (file.piece(region), vec![own, addition.step()]),
+        None => (file.piece(region), vec![own]),
+    }
 }

@@ -36,7 +36,6 @@ pub mod workflow;
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use self::additions::Addition;
 use crate::{
     design,
     error::{Error, Result, at},
@@ -199,12 +198,7 @@ fn with_stubs(labs: &Labs, contents: Contents, help: Help) -> Result<(Snapshot, 
         if is_in(contents.blank, &region.tag) {
             return Some(blank::todo(file, region));
         }
-        let addition = additions.iter().find(|it| it.extends(region));
-        let (mut code, mut steps) = (file.piece(region), vec![format!("{} {}", region.tag, region.name)]);
-        match addition {
-            Some(addition) if is_in(contents.blank, &addition.tag) => code = addition.before.clone(),
-            _ => steps.extend(addition.map(Addition::step)),
-        }
+        let (code, mut steps) = additions::solution(&additions, file, region, |it| is_in(contents.blank, &it.tag));
         steps.retain(|_| is_in(contents.taken, &region.tag));
         Some(steps.iter().fold(code, |code, step| taken::marked(&code, step)))
     };

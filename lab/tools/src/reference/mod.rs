@@ -6,10 +6,7 @@ use std::{fs, path::Path};
 
 use crate::{
     error::{Error, Result, at},
-    handout::{
-        additions::{self, Addition},
-        tools,
-    },
+    handout::{additions, tools},
     labs::{Labs, StepKind},
     markers::{self, Marked, Markers, Region, taken},
     release,
@@ -72,12 +69,8 @@ impl Reference {
         let mut all = markers.iter().flat_map(|(name, file)| file.regions.iter().map(move |it| (name, file, it)));
         let none = || Error::Usage(format!("{step} only runs tests; name an exercise that those suspect"));
         let (name, file, region) = all.find(|(.., region)| project.edits(step, region)).ok_or_else(none)?;
-        let addition = additions::load(&markers)?.into_iter().find(|it| it.extends(region));
-        let (mut code, mut steps) = (file.piece(region), vec![format!("{} {}", region.tag, region.name)]);
-        match (addition, StepKind::of(step)) {
-            (Some(addition), StepKind::Exercise(_)) => code = addition.before,
-            (addition, _) => steps.extend(addition.as_ref().map(Addition::step)),
-        }
+        let is_exercise = matches!(StepKind::of(step), StepKind::Exercise(_));
+        let (code, steps) = additions::solution(&additions::load(&markers)?, file, region, |_| is_exercise);
         Ok(Self { file: name.to_owned(), region: region.clone(), code, steps })
     }
 }
