@@ -79,6 +79,9 @@ pub struct Project {
     pub(crate) exercises: Vec<String>,
     /// The graded tests.
     pub tests: Vec<Test>,
+    /// The graded tests that only earlier editions have.
+    #[serde(default)]
+    pub(crate) retired: Vec<Retired>,
     /// In a design project, the directory of the crate that the student writes.
     #[serde(skip)]
     pub solution: Option<String>,
@@ -112,6 +115,15 @@ pub struct Test {
     pub(crate) after: Option<String>,
     /// The test whose points it took. That test has them in an edition without this one.
     #[serde(default)]
+    pub(crate) split_from: Option<String>,
+}
+
+/// A graded test of earlier editions. There it has the points of the tests that name it in `split_from`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Retired {
+    pub(crate) name: String,
+    pub(crate) title: String,
     pub(crate) split_from: Option<String>,
 }
 

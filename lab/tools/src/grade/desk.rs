@@ -16,7 +16,9 @@ use super::{
     answer,
     diagnostics::{self, with_absolute_macros},
     edition::{Edition, Editions},
-    layers, program,
+    layers,
+    points::{self, Share},
+    program,
     sheet::{Graded, Mark, Sheet},
     submission::{self, Submission},
     upload::{Layout, Upload},
@@ -25,7 +27,7 @@ use super::{
 use crate::{
     design::{Solution, language::Language},
     error::{Error, Result, at},
-    labs::{Labs, Project, Test},
+    labs::{Labs, Project},
     markers::tag_of,
     sandbox::{self, Limits},
     scoring::Scoring,
@@ -396,7 +398,7 @@ impl Desk {
 
 /// The marks for a run of the tests in `tree`, with their reasons.
 pub(super) fn explained(project: &Project, theirs: &Project, run: &Run, tree: &Path) -> Result<Graded> {
-    let passed = |test: &Test| run.of(&test.name).expect("invariant: every graded test has run").passed;
+    let passed = |name: &str| run.of(name).expect("invariant: every graded test has run").passed;
     let mut graded = marks(project, theirs, None, passed);
     // A design project is the same in every edition, so each of its tests has a mark.
     if project.scoring == Scoring::Harm {
@@ -417,16 +419,13 @@ pub(super) fn marks(
     project: &Project,
     theirs: &Project,
     refusal: Option<String>,
-    passed: impl Fn(&Test) -> bool,
+    passed: impl Fn(&str) -> bool,
 ) -> Graded {
-    let exists = |test: &&Test| theirs.tests.iter().any(|it| it.name == test.name);
-    let mark = |test: &Test| {
-        let parts = project.tests.iter().filter(|it| it.split_from.as_ref() == Some(&test.name) && !exists(it));
-        let possible = test.points + parts.map(|it| it.points).sum::<u32>();
-        let (name, title) = (test.name.clone(), test.title.clone());
-        Mark { name, title, points: if passed(test) { possible } else { 0 }, possible, complaint: None }
+    let mark = |Share { name, title, points: possible }| {
+        let points = if passed(name) { possible } else { 0 };
+        Mark { name: name.to_owned(), title: title.to_owned(), points, possible, complaint: None }
     };
-    let tests: Vec<Mark> = project.tests.iter().filter(exists).map(mark).collect();
+    let tests: Vec<Mark> = points::shares(project, theirs).into_iter().map(mark).collect();
     Graded {
         id: project.id.clone(),
         title: project.title.clone(),

@@ -10,7 +10,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::submission::{Submission, own_file, stamp_of};
+use super::{
+    points,
+    submission::{Submission, own_file, stamp_of},
+};
 use crate::{
     design,
     error::{Error, Result},
@@ -126,10 +129,11 @@ impl Editions {
     /// # Errors
     /// The edition lacks one of the instructor's tests, and the submission selected it.
     pub fn warnings(&self, edition: Edition, theirs: &Labs, projects: &[&Project]) -> Result<Vec<String>> {
-        let known: BTreeSet<&str> = theirs.projects.iter().flat_map(|it| &it.tests).map(|it| &*it.name).collect();
-        let ours = projects.iter().flat_map(|it| &it.tests);
-        let lacks = |test: &&Test| !test.split_from.iter().chain([&test.name]).any(|it| known.contains(it.as_str()));
-        let missing = Vec::from_iter(ours.filter(lacks).map(|it| &*it.name)).join(", ");
+        let lacks = |ours: &Project, test: &Test| {
+            theirs.project(&ours.id).ok().and_then(|theirs| points::holder(ours, test, theirs)).is_none()
+        };
+        let missing = projects.iter().flat_map(|ours| ours.tests.iter().filter(|test| lacks(ours, test)));
+        let missing = Vec::from_iter(missing.map(|it| &*it.name)).join(", ");
         let remedy = "set EDITION=2 to grade in this tree, or EDITION=1 or 1:COMMIT to accept the earlier handout";
         if !missing.is_empty() {
             let lack = format!("edition {} lacks these tests of labs.toml: {missing}", self.title(edition));

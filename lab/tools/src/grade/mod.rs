@@ -12,6 +12,7 @@
 //! | `autograder/` | the same on Gradescope |
 //! | `layers.rs` | the crates of a project that combines several |
 //! | `edition.rs` | the given code that a submission was written against |
+//! | `points.rs` | what a test is worth in an earlier edition |
 //! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
 
 pub mod answer;
@@ -31,6 +32,8 @@ pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
 pub mod layers;
+#[cfg(feature = "full")]
+mod points;
 #[cfg(feature = "full")]
 pub mod program;
 pub mod scope;

@@ -242,7 +242,12 @@ fn the_grader_and_the_handout_have_the_same_scopes_and_fewer_imports_are_tried_l
 #[test]
 fn an_edition_without_the_split_tests_has_the_released_totals() {
     let [ours, mut theirs] = [(); 2].map(|()| Labs::load().unwrap());
-    theirs.projects.iter_mut().for_each(|project| project.tests.retain(|test| test.split_from.is_none()));
+    for project in &mut theirs.projects {
+        let revived = project.retired.iter().filter(|test| test.split_from.is_none());
+        let revived = revived.map(|test| format!("name = '{}'\ntitle = ''\npoints = 0", test.name));
+        project.tests.extend(revived.map(|text| toml::from_str(&text).unwrap()));
+        project.tests.retain(|test| test.split_from.is_none());
+    }
     assert!(editions(Some("1")).warnings(Edition::First, &theirs, &Vec::from_iter(&ours.projects)).unwrap().is_empty());
     for (ours, theirs) in ours.projects.iter().zip(&theirs.projects) {
         assert_eq!(marks(ours, theirs, None, |_| true).points, ours.points(), "project {}", ours.id);

@@ -141,7 +141,7 @@ mod tests {
                 Outcome { passed, took: Duration::ZERO, output: output.to_owned(), summary: None },
             );
         }
-        let graded = marks(&project, &project, None, |test| run.passed(&test.name));
+        let graded = marks(&project, &project, None, |name| run.passed(name));
         of_sheet(&Sheet::new("s".to_owned(), vec![graded.explained(&project, &run, tree::root()).unwrap()]))
     }
 
