@@ -218,17 +218,17 @@ export TINYKV_SANDBOX := $(SANDBOX)
 endif
 
 .PHONY: grade
-grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=3 LANGUAGE=go SANDBOX=restricted)
 	$(call takes,SUBMISSION OUT PROJECTS SEEDS EDITION LANGUAGE SANDBOX)
 	@$(grader) make grade $(given_variables)
 
 .PHONY: grade-class
-grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=3 LANGUAGE=go SANDBOX=restricted)
 	$(call takes,DIR OUT PROJECTS SEEDS EDITION LANGUAGE SANDBOX)
 	@$(grader) make grade-class $(given_variables)
 
 .PHONY: autograder
-autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10 VISIBILITY=after_due_date)
+autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=3 LANGUAGE=go MINUTES=10 VISIBILITY=after_due_date)
 	$(call takes,PROJECTS OUT SEEDS EDITION LANGUAGE MINUTES VISIBILITY)
 	@$(grader) make autograder $(given_variables)
 

@@ -97,7 +97,7 @@ test_language() {
 }
 
 test_guided() {
-  set_up PROJECTS=2aa EDITION=2-partial
+  set_up PROJECTS=2aa EDITION=3-partial
   cp -r raft-core/src "$submission"
   grade "correct exercises" full
   check_compiled_only raft_core
@@ -105,6 +105,12 @@ test_guided() {
   grade "three of four files, without directories" 'partial("not yet implemented") and (.output | contains("is not in the upload"))'
   sed '/lab:begin 2AA/a misspelt();' raft-core/src/election.rs >"$submission/election.rs"
   grade "a compile error" 'rejected("misspelt\\(\\);")'
+  cp tests/released/0ee7bfd4/submission.tar.xz "$submission"
+  grade "a handout of an excluded edition" '.output | contains("must set EDITION=2")'
+  set_up PROJECTS=2aa EDITION=2-partial
+  cp tests/released/0ee7bfd4/submission.tar.xz "$submission"
+  grade "a handout of edition 2" 'full and (.output | contains("edition 2 (partial handout)"))'
+  check_compiled_only raft_core
 }
 
 (($#)) || set -- rust guided go python

@@ -21,10 +21,10 @@ cd tinykv
 if [[ $language != rust ]]; then tasks+=("$language"); fi
 bash scripts/setup.sh "${tasks[@]}"
 
-# The grader lists its files with git, and reads edition 1 from that edition's commit.
+# The grader lists its files with git, and reads an earlier edition from its commit.
 git -c init.defaultBranch=main init --quiet
 git add --all --force
-if [[ -e ../edition-1.pack ]]; then git unpack-objects -q <../edition-1.pack; fi
+if [[ -e ../edition.pack ]]; then git unpack-objects -q <../edition.pack; fi
 
 echo "compiling the grader, and the tests of $projects"
 cargo build --quiet --locked -p xtask --features lab-tools/archives

@@ -93,8 +93,9 @@ pub enum Error {
     },
     /// The repository lacks the sources of an earlier edition.
     #[error(
-        "edition 1, the handout without lab/release.json, needs commit {commit}, which this repository lacks; \
-         run `git fetch --unshallow`, grade in a clone with the full history, or rule it out with EDITION=2"
+        "an earlier edition of the handout needs commit {commit}, which this repository lacks; \
+         run `git fetch --unshallow`, grade in a clone with the full history, or rule it out with EDITION={}",
+        crate::stamp::EDITION
     )]
     MissingHistory {
         /// The edition's commit.

@@ -28,13 +28,7 @@ impl Snapshot {
         let Some(names) = tree::git(repository, &["ls-tree", "-rz", "--name-only", commit])? else { return Ok(None) };
         let scratch = tree::Scratch::claim("history")?;
         let directory = scratch.join("tree");
-        tree::remove(&directory)?;
-        fs::create_dir(&directory).map_err(at(&directory))?;
-        let mut unpack = tree::command("bash");
-        unpack.args(["-o", "pipefail", "-c", r#"git -C "$1" archive "$2" | tar -x -C "$3""#, "unpack"]);
-        if !unpack.arg(repository).arg(commit).arg(&directory).status().map_err(at("bash"))?.success() {
-            return Err(Error::Git(format!("cannot unpack commit {commit} into {}", directory.display())));
-        }
+        unpack(repository, commit, &directory)?;
         let snapshot = Self::read(&directory, tree::names_in(&names))?;
         tree::remove(&directory).map(|()| Some(snapshot))
     }
@@ -107,4 +101,16 @@ impl Snapshot {
         let texts = self.texts.iter().map(|(name, text)| (name, text.as_bytes()));
         tree::mirror(directory, texts.chain(self.binaries.iter().map(|(name, bytes)| (name, &bytes[..]))))
     }
+}
+
+/// Replaces `directory` with the files of a commit of the repository in `repository`.
+pub fn unpack(repository: &Path, commit: &str, directory: &Path) -> Result<()> {
+    tree::remove(directory)?;
+    fs::create_dir(directory).map_err(at(directory))?;
+    let mut unpack = tree::command("bash");
+    unpack.args(["-o", "pipefail", "-c", r#"git -C "$1" archive "$2" | tar -x -C "$3""#, "unpack"]);
+    if !unpack.arg(repository).arg(commit).arg(directory).status().map_err(at("bash"))?.success() {
+        return Err(Error::Git(format!("cannot unpack commit {commit} into {}", directory.display())));
+    }
+    Ok(())
 }

@@ -16,7 +16,10 @@ pub const FILE: &str = "lab/release.json";
 pub const DESIGN_FILE: &str = "lab/design/stamp.json";
 
 /// The edition of this tree's given code. Exercises written for one edition may not compile in another.
-pub const EDITION: u32 = 2;
+pub const EDITION: u32 = 3;
+
+/// The edition in the stamp of a design handout. That track's interfaces are the same in every edition.
+pub const DESIGN_EDITION: u32 = 2;
 
 /// What was handed out.
 #[derive(Deserialize, Serialize, PartialEq)]
@@ -73,7 +76,7 @@ impl Stamp {
     #[cfg(feature = "full")]
     pub fn write_design(out: &Path, release: usize) -> Result<()> {
         Self {
-            edition: EDITION,
+            edition: DESIGN_EDITION,
             from: None,
             through: None,
             design: Some(release),

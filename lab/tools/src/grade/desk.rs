@@ -15,7 +15,7 @@ use std::{
 use super::{
     answer,
     diagnostics::{self, with_absolute_macros},
-    edition::{Edition, Editions},
+    edition::{Edition, Editions, mismatch},
     layers,
     points::{self, Share},
     program,
@@ -58,7 +58,7 @@ pub struct Selection {
     /// The projects to grade, separated by commas (default of `grade`: those that the student has started).
     #[arg(long, value_delimiter = ',')]
     pub(crate) projects: Vec<String>,
-    /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial.
+    /// The edition to grade in: 3, 3-full or 3-partial; or 1, 2, 2-full or 2-partial, each with an optional :COMMIT.
     #[arg(long)]
     pub(crate) edition: Option<String>,
     /// The language of the submissions, such as rust, go or python.
@@ -146,16 +146,17 @@ impl Desk {
     }
 
     fn grade_upload(&self, student: &str, source: &Path) -> Result<Sheet> {
-        let (upload, first) = (self.layout.clean(source, &self.copy.join("upload"))?, OnceCell::new());
-        // Edition 1 has some files at other paths. It needs the repository's history, so it is loaded only on demand.
-        let placed = |edition| match (edition, first.get()) {
-            (Edition::First, Some(upload)) => Ok(upload),
-            (Edition::First, None) => {
-                let markers = &self.editions.course(edition)?.markers;
-                let upload = self.layout.clean_for(markers, source, &self.copy.join("first/upload"))?;
-                Ok(first.get_or_init(|| upload))
+        let upload = self.layout.clean(source, &self.copy.join("upload"))?;
+        let earlier = Edition::ALL.map(|_| OnceCell::new());
+        // An earlier edition has exercises in other files. It needs the repository's history, so it is loaded on demand.
+        let placed = |edition: Edition| match earlier[edition as usize].get() {
+            _ if !edition.is_earlier() => Ok(&upload),
+            Some(upload) => Ok(upload),
+            None => {
+                let (markers, root) = (&self.editions.course(edition)?.markers, self.copy.join(edition.directory()));
+                let upload = self.layout.clean_for(markers, source, &root.join("upload"))?;
+                Ok(earlier[edition as usize].get_or_init(|| upload))
             }
-            _ => Ok(&upload),
         };
         let Guided { edition, mut warnings, mut projects } = self.grade_guided(placed)?;
         let (upload, edition) = (placed(edition.unwrap_or(Edition::Full))?, edition.map(|it| self.editions.title(it)));
@@ -191,9 +192,10 @@ impl Desk {
             return Ok(Guided::default());
         }
         let mut results = Vec::new();
-        for edition in self.editions.recognise(&placed(Edition::Full)?.root, || Ok(&placed(Edition::First)?.root))? {
+        for edition in self.editions.recognise(|edition| Ok(&placed(edition)?.root))? {
             let (course, upload) = (self.editions.course(edition)?, placed(edition)?);
-            let mut warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
+            let mut warnings = Vec::from_iter(mismatch(edition, &upload.root));
+            warnings.extend(self.editions.warnings(edition, &course.labs, &chosen)?);
             let (submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
             for project in &chosen {
                 let Ok(theirs) = course.labs.project(&project.id) else { continue };
@@ -215,7 +217,8 @@ impl Desk {
             }
         }
         let points = |result: &Guided| result.projects.iter().map(|it| it.points).sum::<u32>();
-        Ok(results.into_iter().max_by_key(points).unwrap_or_default())
+        let is_current = |result: &Guided| !result.edition.is_some_and(Edition::is_earlier);
+        Ok(results.into_iter().max_by_key(|it| (points(it), is_current(it))).unwrap_or_default())
     }
 
     /// Grades a guided project, which the edition knows as `theirs`; `None` if the student has not started it and the

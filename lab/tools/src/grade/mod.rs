@@ -27,7 +27,7 @@ pub mod desk;
 #[cfg(feature = "full")]
 mod diagnostics;
 #[cfg(feature = "full")]
-mod edition;
+pub mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use super::scope::Scope;
 use crate::{
-    markers::{self, Marked, Markers, Region, helpers, imports::Import, retyped, tokens},
+    markers::{self, Marked, Markers, Region, helpers, imports::Import, tokens},
     stamp::{self, Stamp},
 };
 
@@ -87,12 +87,7 @@ impl Submission {
             submission.files.insert(name.to_owned(), File { helpers, imports, problems });
             let file = Marked { regions: markers::regions_in(&text), text };
             for region in &file.regions {
-                let mut code = Code { text: file.piece(region), line: region.begin + 1 };
-                if let Some(change) =
-                    retyped::between(&file.text, &given.text, &region.name).filter(|_| !code.is_stub())
-                {
-                    code.text.insert_str(0, change.conversion);
-                }
+                let code = Code { text: file.piece(region), line: region.begin + 1 };
                 submission.pieces.insert((region.tag.clone(), region.name.clone()), code);
             }
         }
@@ -138,7 +133,7 @@ impl Submission {
 
     /// Whether an exercise has been started.
     pub fn has_begun(&self, region: &Region) -> bool {
-        self.piece(region).is_some_and(|code| !code.is_stub())
+        self.piece(region).is_some_and(|code| !code.text.trim_start().starts_with("todo!("))
     }
 
     /// The steps of a project that were taken from the reference.
@@ -155,10 +150,6 @@ impl Submission {
 }
 
 impl Code {
-    fn is_stub(&self) -> bool {
-        self.text.trim_start().starts_with("todo!(")
-    }
-
     /// The text, unless it breaks a rule. It may call the `macros`, but not use their names otherwise.
     fn accepted(&self, file: &str, place: &str, macros: &[&str]) -> Result<&str, String> {
         let at = |line: usize, why: &str| format!("{file}:{}: {place} {why}", self.line + line);
@@ -181,9 +172,9 @@ impl Code {
     }
 }
 
-/// The stamp of a submission, if it is intact and of this edition.
+/// The stamp of a submission, if it is intact.
 pub fn stamp_of(submission: &Path) -> Option<Stamp> {
-    serde_json::from_str(&own_file(submission, stamp::FILE)?).ok().filter(|it: &Stamp| it.edition == stamp::EDITION)
+    serde_json::from_str(&own_file(submission, stamp::FILE)?).ok()
 }
 
 /// A submission's file with exercises, which an earlier handout may have had elsewhere.
@@ -254,20 +245,6 @@ mod tests {
             Submission::read(&submission, &markers).pieces,
             Submission::read(crate::tree::root(), &markers).pieces
         );
-    }
-
-    #[test]
-    fn a_solution_for_an_earlier_signature_gets_the_type_that_it_was_written_for() {
-        let markers = Markers::load(&Labs::load().unwrap()).unwrap();
-        let (name, directory) = ("raftstore/src/peer/write/mod.rs", tempfile::tempdir().unwrap());
-        let region = markers.regions().find(|region| region.name == "peer::propose").unwrap();
-        let today = own_file(crate::tree::root(), name).unwrap();
-        let is_converted = |text: &str| {
-            crate::tree::write(&directory.path().join(name), text).unwrap();
-            Submission::read(directory.path(), &markers).piece(region).unwrap().text.starts_with("let write = ")
-        };
-        assert!(!is_converted(&format!("// fn propose(&mut self, write: Write, callbacks)\n{today}")));
-        assert!(is_converted(&today.replace("write: ProposedWrite,", "write: Write,")));
     }
 
     #[test]

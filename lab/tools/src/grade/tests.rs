@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use super::{
+    check::{check_points, write_stamp},
     class,
     desk::{Selection, marks},
     edition::{Edition, Editions},
@@ -35,51 +36,96 @@ fn begin_4a(submission: &Path) {
 fn only_exercises_without_a_stamp_need_the_history() {
     let directory = tempfile::tempdir().unwrap();
     let (submission, editions) = (directory.path(), Editions::new(directory.path(), None).unwrap());
-    assert_eq!(editions.recognise(tree::root(), || Ok(tree::root())).unwrap(), [Edition::Full]);
+    assert_eq!(editions.recognise(|_| Ok(tree::root())).unwrap(), [Edition::Full]);
     tree::write(&submission.join("main.rs"), "fn main() {}\n").unwrap();
-    assert_eq!(editions.recognise(submission, || Ok(submission)).unwrap(), [Edition::Full]);
+    assert_eq!(editions.recognise(|_| Ok(submission)).unwrap(), [Edition::Full]);
     begin_4a(submission);
     tree::write(&submission.join(stamp::FILE), "<<<<<<< HEAD").unwrap();
-    assert!(
-        editions.recognise(submission, || Ok(submission)).unwrap_err().to_string().contains("git fetch --unshallow")
-    );
+    let error = || editions.recognise(|_| Ok(submission)).unwrap_err().to_string();
+    assert!(error().contains("aacd2bc2") && error().contains("git fetch --unshallow"));
+    // These files rule out edition 1, but not edition 2.
+    for name in ["lab/tools/Cargo.toml", "storage/Cargo.toml", "server/Cargo.toml"] {
+        tree::write(&submission.join(name), "").unwrap();
+    }
+    assert!(error().contains("0ee7bfd4"));
 }
 
 #[test]
 fn the_instructors_edition_overrides_the_stamp() {
-    for (choice, through, edition) in [
-        (None, None, Edition::Full),
-        (None, Some("2ac"), Edition::Partial),
-        (Some("2"), Some("2ac"), Edition::Partial),
-        (Some("2-full"), Some("2ac"), Edition::Full),
-        (Some("2-partial"), None, Edition::Partial),
-        (Some("1"), None, Edition::First),
+    for (choice, number, through, edition) in [
+        (None, 3, None, Edition::Full),
+        (None, 3, Some("2ac"), Edition::Partial),
+        (None, 2, None, Edition::SecondFull),
+        (None, 2, Some("2ac"), Edition::SecondPartial),
+        (None, 4, None, Edition::Full),
+        (Some("3"), 2, Some("2ac"), Edition::Partial),
+        (Some("3-full"), 3, Some("2ac"), Edition::Full),
+        (Some("3-partial"), 3, None, Edition::Partial),
+        (Some("2"), 2, Some("2ac"), Edition::SecondPartial),
+        (Some("2"), 3, None, Edition::SecondFull),
+        (Some("2-full"), 2, Some("2ac"), Edition::SecondFull),
+        (Some("2-partial"), 2, None, Edition::SecondPartial),
+        (Some("1"), 3, None, Edition::First),
     ] {
         let submission = tempfile::tempdir().unwrap();
-        Stamp::write(submission.path(), None, through, false).unwrap();
-        assert_eq!(
-            editions(choice).recognise(submission.path(), || Ok(submission.path())).unwrap(),
-            [edition],
-            "{choice:?}"
-        );
+        write_stamp(submission.path(), number, through).unwrap();
+        assert_eq!(editions(choice).recognise(|_| Ok(submission.path())).unwrap(), [edition], "{choice:?} {number}");
     }
-    for (choice, reason) in [("3", "expected 1, "), ("1:", "no such commit"), ("1:no-such-branch", "no such commit")] {
-        assert!(Editions::new(tree::root(), Some(choice)).err().unwrap().to_string().contains(reason), "{choice}");
+    let error = |choice| Editions::new(tree::root(), Some(choice)).err().unwrap().to_string();
+    for choice in ["", "4", "22", "1-full", "2-", "3:HEAD"] {
+        assert!(error(choice).contains("expected 3, "), "{choice}");
+    }
+    for choice in ["1:", "1:no-such-branch", "2-full:no-such-branch"] {
+        assert!(error(choice).contains("no such commit"), "{choice}");
     }
 }
 
 #[test]
-fn edition_1_can_be_the_instructors_own_commit() {
+fn a_stamp_of_an_excluded_edition_is_reported_with_the_remedy() {
+    let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for (student, edition) in [("ada", 2), ("ben", 3)] {
+        begin_4a(&class.path().join(student));
+        write_stamp(&class.path().join(student), edition, None).unwrap();
+    }
+    let sheets = class::all(class.path(), &Selection::new(Vec::new(), Some("3-full")), out.path()).unwrap();
+    let summary = sheets[0].summary();
+    assert!(summary.contains("of edition 2, but was graded in edition 3") && summary.contains("set EDITION=2\n"));
+    assert!(sheets[1].warnings.is_empty());
+}
+
+#[test]
+fn a_released_test_must_keep_its_points() {
+    let [ours, mut theirs] = [(); 2].map(|()| Labs::load().unwrap());
+    check_points(&ours, &theirs, "2").unwrap();
+    theirs.projects[0].tests[0].points += 1;
+    theirs.projects[1].tests[0].name = "forgotten".to_owned();
+    let error = check_points(&ours, &theirs, "2").unwrap_err().to_string();
+    assert!(error.contains(&ours.projects[0].tests[0].name) && error.contains("forgotten has 0 points"), "{error}");
+}
+
+#[test]
+fn an_earlier_edition_can_be_the_instructors_own_commit() {
     let repository = tempfile::tempdir().unwrap();
     let git = |line: &str| tree::git(repository.path(), &Vec::from_iter(line.split(' '))).unwrap().expect(line);
     tree::write(&repository.path().join("labs.toml"), "project = []\n").unwrap();
     for line in ["init", "add -A", "-c user.name=i -c user.email=i@example.org commit --no-gpg-sign -m lab"] {
         git(line);
     }
-    let editions = Editions::new(repository.path(), Some("1:HEAD")).unwrap();
-    assert_eq!(Vec::from_iter(editions.course(Edition::First).unwrap().files.names()), ["labs.toml"]);
     let hash = String::from_utf8(git("rev-parse HEAD")).unwrap();
-    assert_eq!(editions.title(Edition::First), format!("1 (commit {})", &hash[..8]));
+    let own = |choice| Editions::new(repository.path(), Some(choice)).unwrap();
+    for (choice, edition) in [("1:HEAD", Edition::First), ("2-full:HEAD", Edition::SecondFull)] {
+        let editions = own(choice);
+        assert_eq!(editions.accepted(), [edition]);
+        assert_eq!(Vec::from_iter(editions.course(edition).unwrap().files.names()), ["labs.toml"]);
+        assert_eq!(editions.title(edition), format!("{} (commit {hash:.8})", edition.number()));
+    }
+    let titles = |editions: Editions| Vec::from_iter(editions.accepted().iter().map(|it| editions.title(*it)));
+    assert_eq!(
+        titles(own("2:HEAD")),
+        [format!("2 (commit {hash:.8})"), format!("2 (partial handout of commit {hash:.8})")]
+    );
+    // The grades that an earlier version has written have these names.
+    assert_eq!(titles(own("2")), ["2", "2 (partial handout)"]);
 }
 
 #[test]
@@ -87,20 +133,25 @@ fn a_full_handout_grades_a_partial_one_in_its_own_code() {
     let directory = tempfile::tempdir().unwrap();
     let handout = directory.path();
     Stamp::write(handout, None, Some("2ac"), false).unwrap();
-    assert_eq!(Editions::new(handout, None).unwrap().recognise(handout, || Ok(handout)).unwrap(), [Edition::Full]);
-    assert!(Editions::new(handout, Some("2-partial")).is_err());
+    assert_eq!(Editions::new(handout, None).unwrap().recognise(|_| Ok(handout)).unwrap(), [Edition::Full]);
+    assert!(Editions::new(handout, Some("3-partial")).is_err());
 }
 
 #[test]
 fn a_submission_cannot_bypass_the_instructors_changes_unnoticed() {
     let [ours, mut theirs] = [(); 2].map(|()| Labs::load().unwrap());
     let warnings = |choice, edition, theirs: &Labs| editions(choice).warnings(edition, theirs, &[&ours.projects[0]]);
-    assert!(warnings(None, Edition::First, &theirs).unwrap()[0].contains("set EDITION=2"));
-    assert!(warnings(Some("1"), Edition::First, &theirs).unwrap().is_empty());
+    let earlier = [("1", Edition::First), ("2", Edition::SecondFull), ("2", Edition::SecondPartial)];
+    for (choice, edition) in earlier {
+        assert!(warnings(None, edition, &theirs).unwrap()[0].contains(&format!("or EDITION={choice} or")));
+        assert!(warnings(Some(choice), edition, &theirs).unwrap().is_empty());
+    }
     assert!(warnings(None, Edition::Full, &theirs).unwrap().is_empty());
     let added = theirs.projects[0].tests.remove(0).name;
-    assert!(warnings(None, Edition::First, &theirs).unwrap_err().to_string().contains(&added));
-    assert!(warnings(Some("1"), Edition::First, &theirs).unwrap()[0].contains(&added));
+    for (choice, edition) in earlier {
+        assert!(warnings(None, edition, &theirs).unwrap_err().to_string().contains(&added));
+        assert!(warnings(Some(choice), edition, &theirs).unwrap()[0].contains(&added));
+    }
 }
 
 #[test]
@@ -108,9 +159,9 @@ fn the_stamp_does_not_decide_which_projects_count() {
     let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     begin_4a(&class.path().join("ada"));
     Stamp::write(&class.path().join("ada"), None, Some("2ac"), false).unwrap();
-    let sheets = class::all(class.path(), &Selection::new(Vec::new(), Some("2-full")), out.path()).unwrap();
+    let sheets = class::all(class.path(), &Selection::new(Vec::new(), Some("3-full")), out.path()).unwrap();
     assert_eq!(Vec::from_iter(sheets[0].projects.iter().map(|it| &it.id)), ["4a"]);
-    assert_eq!(sheets[0].edition.as_deref(), Some("2"));
+    assert_eq!(sheets[0].edition.as_deref(), Some("3"));
 }
 
 #[test]
@@ -306,6 +357,9 @@ fn a_batch_call_costs_its_exercise_only_in_project_1_and_only_if_the_stamp_bans_
         assert_eq!(graded("1", &call, ""), (0, vec![]), "no stamp");
         tree::write(&root.join(stamp::FILE), r#"{"edition": 2, "through": null, "files": {}}"#).unwrap();
         assert_eq!(graded("1", &call, ""), (0, vec![]), "an earlier stamp");
+
+        write_stamp(root, 2, None).unwrap();
+        assert_eq!(graded("1", &call, "").0, 1, "a later stamp of edition 2");
 
         Stamp::write(root, None, None, false).unwrap();
         let line = file.regions[0].begin + 2;

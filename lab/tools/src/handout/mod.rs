@@ -180,7 +180,7 @@ fn write(labs: &Labs, contents: Contents, help: Help, out: &Path) -> Result<(Siz
 
 /// The files of such a handout, before formatting, and their exercises.
 fn with_stubs(labs: &Labs, contents: Contents, help: Help) -> Result<(Snapshot, Markers)> {
-    let mut files = cut_to_release(without_withheld(labs, help)?, labs, contents.release)?;
+    let mut files = cut_to_release(without_withheld(Snapshot::of_tree()?, labs, help)?, labs, contents.release)?;
     let earlier_names = renamed::extract(&mut files.texts);
     files.texts.entry(renamed::FILE.to_owned()).or_insert(earlier_names);
     let (_, markers) = files.course()?;
@@ -217,14 +217,14 @@ fn starting_with(readme: &str, first: &Project) -> String {
         .replace("make test-project1\n", &format!("make {}\n", first.make_target()))
 }
 
-/// The files of the full handout or of a release, with the solution still in the exercises.
-pub fn with_solution(labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
-    cut_to_release(without_withheld(labs, Help::DEFAULT)?, labs, release)
+/// The full handout or a release of the tree that has `files` and `labs`, with the solution still in the exercises.
+pub fn with_solution(files: Snapshot, labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
+    cut_to_release(without_withheld(files, labs, Help::DEFAULT)?, labs, release)
 }
 
 /// The tree without the files and words that `labs.toml` withholds, and with the chosen help.
-fn without_withheld(labs: &Labs, help: Help) -> Result<Snapshot> {
-    let (mut files, words) = (Snapshot::of_tree()?, &labs.handout.words);
+fn without_withheld(mut files: Snapshot, labs: &Labs, help: Help) -> Result<Snapshot> {
+    let words = &labs.handout.words;
     if help.full_detail {
         let companions =
             files.texts.iter().filter_map(|(name, text)| Some((companion::chapter_of(name)?, text.clone())));

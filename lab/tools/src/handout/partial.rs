@@ -47,6 +47,12 @@ impl Releases {
         tree::read_toml(&format!("{DIRECTORY}releases.toml"))
     }
 
+    /// The same for the tree that has these files.
+    fn read(files: &Snapshot) -> Result<Self> {
+        let name = format!("{DIRECTORY}releases.toml");
+        toml::from_str(files.text(&name)?).map_err(|error| Error::Usage(format!("{name}: {error}")))
+    }
+
     fn of<'a>(&'a self, projects: &'a [Project]) -> impl Iterator<Item = &'a Additions> {
         projects.iter().filter_map(|project| self.project.get(&project.id))
     }
@@ -87,7 +93,7 @@ pub fn first_of(labs: &Labs, from: &str) -> Result<usize> {
 
 /// Reduces `files`, the full handout with its solution, to the release of `projects`.
 pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result<()> {
-    let (releases, later) = (Releases::load()?, &labs.projects[projects.len()..]);
+    let (releases, later) = (Releases::read(files)?, &labs.projects[projects.len()..]);
     let targets: Vec<_> = releases.of(later).flat_map(|it| &it.targets).map(|it| format!(".PHONY: {it}\n")).collect();
     let makefile = without_words(files.text(&format!("{DIRECTORY}Makefile"))?, &targets);
     let makefile = later::with_rules(&makefile, &releases.later_targets(later, files.text("Makefile")?));

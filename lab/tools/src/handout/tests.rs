@@ -32,7 +32,7 @@ fn a_word_matches_only_a_whole_name() {
 #[test]
 fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targets() {
     let labs = Labs::load().unwrap();
-    let mut files = without_withheld(&labs, Help::DEFAULT).unwrap();
+    let mut files = without_withheld(Snapshot::of_tree().unwrap(), &labs, Help::DEFAULT).unwrap();
     // Reducing the code would take seconds for each release.
     files.retain(|name| !name.ends_with(".rs") && !name.contains("/Cargo.") || has_readme(name));
     let mut problems = inspect::page_problems(&cut_to_release(files.clone(), &labs, None).unwrap());
@@ -52,7 +52,8 @@ fn every_release_has_reachable_pages_with_their_definitions_and_names_later_targ
 fn companions_come_with_their_chapters_as_hints_or_merged() {
     let labs = Labs::load().unwrap();
     for (hints, detail) in [(true, None), (false, Some("full"))] {
-        let mut files = without_withheld(&labs, Help::chosen(hints, detail).unwrap()).unwrap();
+        let mut files =
+            without_withheld(Snapshot::of_tree().unwrap(), &labs, Help::chosen(hints, detail).unwrap()).unwrap();
         files.retain(|name| !name.ends_with(".rs") && !name.contains("/Cargo.") || has_readme(name));
         let release = cut_to_release(files, &labs, Some(partial::projects(&labs, "2aa").unwrap())).unwrap();
         let has = |page| release.texts.contains_key(&format!("{}{page}", hints::DIRECTORY));

@@ -30,7 +30,7 @@ pub fn run(projects: &[String]) -> Result<()> {
     let chosen = projects.iter().map(|it| Ok(super::choose(&groups, it, 1)?.project)).collect::<Result<Vec<_>>>()?;
     groups.retain(|group| chosen.is_empty() || chosen.contains(&group.project));
     let scratch = tree::Scratch::claim("hunts")?;
-    let files = handout::with_solution(&labs, Some(&labs.projects))?;
+    let files = handout::with_solution(Snapshot::of_tree()?, &labs, Some(&labs.projects))?;
     let (markers, mut survivors) = (files.course()?.1, Vec::new());
     println!("| solution | project | bug | seeds | failed | seen by clients |\n|---|---|---|---|---|---|");
     for (solution, pieces) in [("reference", Pieces::new()), ("second", plain::load(&Markers::load(&labs)?)?)] {

@@ -12,7 +12,6 @@
 //! | `helpers.rs` | the block for a student's imports and helper items |
 //! | `imports.rs` | the `use` declarations outside that block |
 //! | `renamed.rs` | the earlier names of exercises in a handout |
-//! | `retyped.rs` | exercises whose parameter has changed its type |
 //! | `taken.rs` | the mark on code that is taken from the reference |
 //! | `tokens.rs` | identifiers and items of a student's code |
 //! | `blank.rs` | replaces exercises by stubs |
@@ -25,7 +24,6 @@ pub mod helpers;
 pub mod imports;
 mod parse;
 pub mod renamed;
-pub(crate) mod retyped;
 pub mod taken;
 pub mod tokens;
 

@@ -91,7 +91,10 @@ fn stamp_of(work: &Path) -> Result<Stamp> {
     let (cause, remedy) = match Stamp::read(work)? {
         Some(stamp) if stamp.design.is_some() => ("is of the design track", "its references are in lab/design"),
         Some(stamp) if stamp.edition == stamp::EDITION => return Ok(stamp),
-        Some(_) => ("has another edition", "check out the commit that made it"),
+        Some(_) => (
+            "has another edition, whose exercises differ from this tree's",
+            "read the solution in that edition's commit, which docs/lab/releases.md names, or start a new handout",
+        ),
         None => ("is not a handout", "set WORK to the directory that has your work"),
     };
     Err(Error::Usage(format!("{} {cause}; {remedy}", work.display())))

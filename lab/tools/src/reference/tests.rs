@@ -66,6 +66,8 @@ fn a_wrong_directory_or_exercise_is_an_error_with_a_remedy() {
         let error = run(&work.path().join(directory), exercise, true).unwrap_err().to_string();
         assert!(error.contains(remedy), "{error}");
     }
+    tree::write(&work.path().join(stamp::FILE), r#"{"edition": 2, "through": null, "files": {}}"#).unwrap();
+    assert!(run(work.path(), "persist", false).unwrap_err().to_string().contains("that edition's commit"));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! | `origin.rs` | which files the student was given, and their original text |
 //! | `unstamped.rs` | the same for a design handout without a stamp |
 //! | `generate.rs` | in the repository, generates the release first |
+//! | `earlier.rs` | the same for a tree of edition 2 |
 //! | `plan.rs` | the new contents of each file |
 //! | `merge.rs` | the three-way merge |
 //! | `imports.rs` | the merge of imports |
@@ -13,6 +14,8 @@
 //! Invariants: no file changes before it has a backup, an edit that is not carried over is reported, and the
 //! student's git repository is only read. Only a stamp tells given text from a student's, so a tree must have one.
 
+#[cfg(feature = "full")]
+mod earlier;
 #[cfg(feature = "full")]
 mod generate;
 mod imports;
@@ -67,6 +70,9 @@ pub fn command(work: &Path, choice: &Choice) -> Result<()> {
     let print = |report| println!("{report}Next: cd {} && make progress", crate::release::quoted(work));
     #[cfg(feature = "full")]
     if tree::root().join(crate::handout::partial::DIRECTORY).exists() {
+        if earlier::is_needed(work)? {
+            return earlier::run(tree::root(), work, choice);
+        }
         return generate::run(work, choice).map(print).and_then(|()| crate::handout::tools::share());
     }
     if !choice.is_empty() {

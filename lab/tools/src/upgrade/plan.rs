@@ -13,7 +13,7 @@ use crate::{
     design,
     error::{Error, Result},
     grade::given,
-    markers::{self, Marked, Region, helpers, imports::Import, renamed, retyped},
+    markers::{self, Marked, Region, helpers, imports::Import, renamed},
     stamp::{self, Stamp},
     tree,
 };
@@ -174,15 +174,11 @@ impl Graded {
             let pieces = markers::pieces_of(code);
             for (key @ (tag, name), piece) in pieces.iter().filter(|((tag, name), it)| !markers::is_stub(tag, name, it))
             {
-                let Some((home, id)) = places.get(key) else {
+                let Some((_, id)) = places.get(key) else {
                     kept.insert(file.clone(), format!("this release has no exercise {tag} {name}"));
                     continue;
                 };
-                let piece = match retyped::between(code, code_of(home, &new[*home]), name) {
-                    Some(change) => change.upgraded(piece),
-                    None => piece.clone(),
-                };
-                if graded.exercises.insert(id.clone(), piece).is_some() {
+                if graded.exercises.insert(id.clone(), piece.clone()).is_some() {
                     problems.push(format!("{file}: exercise {tag} {name} is written twice"));
                 }
             }

@@ -293,31 +293,6 @@ fn an_upgrade_neither_adds_nor_lifts_the_ban_on_batch_calls() {
 }
 
 #[test]
-fn a_solution_calls_the_function_that_takes_the_new_type_of_its_parameter() {
-    let file = |parameter: &str, code: &str| {
-        let marker = "// lab:begin 2B peer::propose hint=\"h\"";
-        helpers::appended(format!("fn propose({parameter}, n: u8) {{\n{marker}\n{code}\n// lab:end\n}}\n"), "")
-    };
-    let (directory, stub) = (tempfile::tempdir().unwrap(), "todo!(\"2B: peer::propose\")");
-    let handout = |name, through, parameter| {
-        release(directory.path().join(name), Some(through), &[("a.rs", &file(parameter, stub))])
-    };
-    let work = handout("work", "2b", "write: Write");
-    tree::write(&work.join("a.rs"), &file("write: Write", "entry::encode_write(write) + encode_write(write)")).unwrap();
-    run(&handout("same", "2c", "write: Write"), &work).unwrap();
-    assert_eq!(
-        fs::read_to_string(work.join("a.rs")).unwrap(),
-        file("write: Write", "entry::encode_write(write) + encode_write(write)")
-    );
-    run(&handout("next", "3a", "write: ProposedWrite"), &work).unwrap();
-    let upgraded = file(
-        "write: ProposedWrite",
-        "entry::encode_proposed_write(write) + crate::entry::encode_proposed_write(write)",
-    );
-    assert_eq!(fs::read_to_string(work.join("a.rs")).unwrap(), upgraded);
-}
-
-#[test]
 fn an_upgrade_keeps_the_project_at_which_the_student_started() {
     let course = Course::new(true);
     let stamp = Stamp { from: Some("2b".to_owned()), ..Stamp::read(&course.work).unwrap().unwrap() };

@@ -66,6 +66,22 @@ fn the_other_track_and_an_earlier_release_are_refused() {
 }
 
 #[test]
+fn only_a_guided_tree_of_edition_2_needs_the_history() {
+    let (design, guided) = (design_release(1, &[]), tempfile::tempdir().unwrap());
+    let work = guided.path();
+    write(work, &[("labs.toml", "")]);
+    Stamp::write(work, None, Some("1"), false).unwrap();
+    assert_eq!(Stamp::read(design.path()).unwrap().unwrap().edition, 2, "released design handouts have this edition");
+    assert!(!earlier::is_needed(work).unwrap() && !earlier::is_needed(design.path()).unwrap());
+
+    write(work, &[(stamp::FILE, r#"{"edition": 2, "through": "1", "files": {}}"#)]);
+    assert!(earlier::is_needed(work).unwrap());
+    let error = earlier::run(design.path(), work, &Choice::default()).unwrap_err().to_string();
+    assert!(error.contains("has edition 2") && error.contains("git fetch --unshallow"), "{error}");
+    assert!(!work.join(".upgrade").exists());
+}
+
+#[test]
 fn the_repository_selects_the_next_chapter_or_release() {
     let (labs, next) = (Labs::load().unwrap(), Choice::default());
     let guided =

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use crate::{
     error::{Error, Result},
-    stamp::Stamp,
+    stamp::{DESIGN_EDITION, Stamp},
     tree,
 };
 
@@ -15,9 +15,6 @@ pub const DIGESTS: &str = "lab/design/unstamped.json";
 
 /// Where the handouts of that commit record their given code.
 pub const GIVEN: &str = "lab/given.json";
-
-/// The edition of that commit.
-const EDITION: u32 = 2;
 
 /// The stamp of the tree in `work`, if it is such a handout. `source` is the new release or the repository.
 pub fn stamp(source: &Path, work: &Path) -> Result<Option<Stamp>> {
@@ -33,7 +30,7 @@ pub fn stamp(source: &Path, work: &Path) -> Result<Option<Stamp>> {
     Ok(last.map(|last| {
         let files = releases.into_iter().take(last + 1).flatten().filter(|(name, _)| tree::is_inside(name)).collect();
         Stamp {
-            edition: EDITION,
+            edition: DESIGN_EDITION,
             from: None,
             through: None,
             design: Some(last + 1),

@@ -16,13 +16,9 @@ use super::VISIBLE;
 use crate::{
     design::language::Language,
     error::{Error, Result, at},
-    grade::{
-        desk::Selection,
-        edition::{Edition, Editions},
-        program,
-    },
-    labs::Labs,
-    subset,
+    grade::{desk::Selection, edition::Editions, program},
+    labs::{Labs, Project},
+    stamp, subset,
     test_project::settings,
     tree,
 };
@@ -33,17 +29,26 @@ const PUBLIC_SEEDS: u64 = 50;
 
 /// Writes the bundle into `out`, which must be new or empty.
 pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) -> Result<()> {
-    // Each edition needs a build of its own, so the earlier one is accepted only on request.
-    let edition = selection.edition.as_deref().unwrap_or("2");
-    let editions = Editions::new(tree::root(), Some(edition))?;
-    let commit = (editions.accepted() == [Edition::First]).then(|| editions.first_commit());
-    let edition = commit.map_or_else(|| edition.to_owned(), |commit| format!("1:{commit}"));
-    let settings = settings(selection, &edition, minutes, visibility)?;
+    // Each edition needs a build of its own, so an earlier one is accepted only on request.
+    let current = stamp::EDITION.to_string();
+    let choice = selection.edition.as_deref().unwrap_or(&current);
+    let (labs, editions) = (Labs::load()?, Editions::new(tree::root(), Some(choice))?);
+    let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
+    let projects = ids.map(|id| labs.any_project(id)).collect::<Result<Vec<_>>>()?;
+    // The design track is always graded in this tree.
+    let commit = editions.commit(editions.accepted()[0]).filter(|_| projects.iter().any(|it| !it.is_design()));
+    // The bundle has neither branches nor tags, so it names a commit by its hash.
+    let edition = match commit {
+        Some(commit) => format!("{}:{commit}", choice.split_once(':').map_or(choice, |(name, _)| name)),
+        None if editions.accepted()[0].is_earlier() => current.clone(),
+        None => choice.to_owned(),
+    };
+    let settings = settings(selection, &projects, &edition, minutes, visibility)?;
     let mut files = vec![("settings.sh".to_owned(), settings.into_bytes(), 0o644)];
     subset::must_be_empty(out)?;
     if let Some(commit) = commit {
-        editions.course(Edition::First)?;
-        files.push(("edition-1.pack".to_owned(), pack(commit)?, 0o644));
+        editions.accepted().iter().try_for_each(|edition| editions.course(*edition).map(drop))?;
+        files.push(("edition.pack".to_owned(), pack(commit)?, 0o644));
     }
     let read = |name: &str| fs::read(tree::root().join(name)).map_err(at(name));
     for script in SCRIPTS {
@@ -66,6 +71,9 @@ pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) 
         Ok(seed) => format!("only the seed {seed}"),
         Err(_) => "the seeds that students run".to_owned(),
     };
+    if projects.iter().any(|it| !it.is_design()) {
+        println!("it accepts handouts of edition {choice}; if your class has another, set EDITION");
+    }
     let (projects, language) = (selection.projects.join(", "), selection.language.as_deref().unwrap_or("rust"));
     println!("it grades {projects} in {language} with {seeds}, and needs a timeout of {minutes} minutes");
     if visibility != VISIBLE {
@@ -76,7 +84,13 @@ pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) 
 }
 
 /// `settings.sh`, which both scripts read.
-fn settings(selection: &Selection, edition: &str, minutes: u32, visibility: &str) -> Result<String> {
+fn settings(
+    selection: &Selection,
+    projects: &[&Project],
+    edition: &str,
+    minutes: u32,
+    visibility: &str,
+) -> Result<String> {
     settings::check()?;
     if visibility != VISIBLE && !env::var("SEEDS").is_ok_and(|seeds| has_private_seeds(&seeds)) {
         return Err(Error::Usage(format!(
@@ -84,9 +98,7 @@ fn settings(selection: &Selection, edition: &str, minutes: u32, visibility: &str
              a range that they cannot guess"
         )));
     }
-    let labs = Labs::load()?;
-    let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
-    let ids = ids.map(|id| Ok(&*labs.any_project(id)?.id)).collect::<Result<Vec<_>>>()?;
+    let ids = Vec::from_iter(projects.iter().map(|project| &*project.id));
     if ids.is_empty() {
         return Err(Error::Usage("name the projects to grade, as in PROJECTS=design-raft".to_owned()));
     }
