@@ -148,7 +148,7 @@ impl Desk {
     fn grade_upload(&self, student: &str, source: &Path) -> Result<Sheet> {
         let upload = self.layout.clean(source, &self.copy.join("upload"))?;
         let earlier = Edition::ALL.map(|_| OnceCell::new());
-        // An earlier edition has exercises in other files. It needs the repository's history, so it is loaded on demand.
+        // An earlier edition has exercises in other files. It needs the git history, so it is loaded on demand.
         let placed = |edition: Edition| match earlier[edition as usize].get() {
             _ if !edition.is_earlier() => Ok(&upload),
             Some(upload) => Ok(upload),

@@ -27,7 +27,7 @@ use crate::{
 /// The last commit of edition 1. It also grades the handouts of earlier commits.
 pub const FIRST_EDITION: &str = "aacd2bc29992989224456d61dcbc50dce78aed16";
 
-/// The last commit of edition 2, and the same for it.
+/// The last commit of edition 2. It also grades the stamped handouts of earlier commits.
 pub const SECOND_EDITION: &str = "0ee7bfd41266c910c303e3c7a944594faed0761c";
 
 /// A version of the given code. Without the extensions, the types of a partial handout have fewer fields and variants.
@@ -185,7 +185,8 @@ impl Editions {
         let (number, current) = (edition.number(), stamp::EDITION);
         let remedy = match edition.is_earlier() {
             true => format!(
-                "set EDITION={current} to grade in this tree, or EDITION={number} or {number}:COMMIT to accept the earlier handout"
+                "set EDITION={current} to grade in this tree, or EDITION={number} or {number}:COMMIT to accept \
+                 the earlier handout"
             ),
             false => {
                 format!("set EDITION={current}-full to grade with them, or EDITION={current}-partial to grade without")
