@@ -143,10 +143,11 @@ impl<'a> View<'a> {
     /// The files with markers, with the added imports that `keep` accepts. `given` may rewrite a given exercise.
     pub fn files(&self, keep: &dyn Fn(&Import) -> bool, given: fn(&Marked, &Region) -> Option<String>) -> Texts {
         let fill = |(name, file): (&str, &Marked)| {
-            let text = file.with(|region| match self.source(region) {
-                Source::Student(code) => Some(code.to_owned()),
-                Source::Stub => Some(blank::todo(file, region)),
-                Source::Given => given(file, region),
+            // A design exercise and its field blocks are either all given, or none of them is.
+            let text = file.with(|region| match (self.source(file.owner(region)), self.source(region)) {
+                (Source::Given, _) => given(file, region),
+                (_, Source::Student(code)) => Some(code.to_owned()),
+                _ => Some(blank::todo(file, region)),
             });
             let imports = self.submission.file(name).into_iter().flat_map(|it| &it.imports).filter(|it| keep(it));
             let block = imports.fold(self.helpers[name].to_owned(), |block, import| block + &format!("{import}\n"));

@@ -88,19 +88,18 @@ pub fn run(releases: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Writes the solution of these projects' exercises into the tree in `work`, and a field into every field block.
+/// Writes the solution of these projects' exercises into the tree in `work`, and a field into every other field block.
 fn solve(work: &Path, markers: &Markers, projects: &[Project]) -> Result<()> {
     let is_due = |region: &Region| projects.iter().any(|project| tag_of(project) == region.tag);
     for (name, solution) in markers.names().zip(markers.files()).filter(|(name, _)| work.join(name).exists()) {
         let text = fs::read_to_string(work.join(name)).map_err(at(work.join(name)))?;
         let solved = Marked { regions: regions_in(&text), text }.with(|stub| {
-            if !stub.is_exercise() {
+            let region = solution.regions.iter().find(|it| (&it.tag, &it.name) == (&stub.tag, &stub.name))?;
+            if !solution.owner(region).is_exercise() {
                 let field = if stub.name.contains("::") { "own: 0," } else { "pub(crate) own: u8," };
                 return Some(field.to_owned());
             }
-            let region =
-                solution.regions.iter().find(|it| is_due(it) && (&it.tag, &it.name) == (&stub.tag, &stub.name));
-            region.map(|it| solution.piece(it))
+            is_due(solution.owner(region)).then(|| solution.piece(region))
         });
         tree::write(&work.join(name), &solved)?;
     }

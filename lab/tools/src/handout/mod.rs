@@ -184,7 +184,7 @@ fn with_stubs(labs: &Labs, contents: Contents, help: Help) -> Result<(Snapshot, 
     let earlier_names = renamed::extract(&mut files.texts);
     files.texts.entry(renamed::FILE.to_owned()).or_insert(earlier_names);
     let (_, markers) = files.course()?;
-    let all_stubs = files.filled(&markers, |_| "", |file, it| it.is_exercise().then(|| blank::todo(file, it)));
+    let all_stubs = files.filled(&markers, |_| "", |file, it| Some(blank::todo(file, it)));
     let places = leaks::find(&all_stubs, &Markers::load(labs)?);
     if !places.is_empty() {
         return Err(Error::Leaks { places });
@@ -195,7 +195,7 @@ fn with_stubs(labs: &Labs, contents: Contents, help: Help) -> Result<(Snapshot, 
     let is_in = |projects: &[Project], tag: &str| projects.iter().any(|project| tag_of(project) == tag);
     let additions = additions::load(&markers)?;
     let piece = |file: &Marked, region: &Region| {
-        if is_in(contents.blank, &region.tag) {
+        if is_in(contents.blank, &file.owner(region).tag) {
             return Some(blank::todo(file, region));
         }
         let (code, mut steps) = additions::solution(&additions, file, region, |it| is_in(contents.blank, &it.tag));

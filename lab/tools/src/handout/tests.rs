@@ -210,6 +210,8 @@ fn a_handout_from_a_later_project_has_the_earlier_ones_taken_and_their_additions
         assert_eq!(is_stub(tag, name, code), tag.as_str() > "2B", "{tag} {name}");
         assert!(!["send_snapshot(", "begin_restore(", "removed_by"].iter().any(|it| code.contains(it)), "{code}");
     }
+    let has_fields = |exercise: &str| !pieces[&(crate::markers::FIELDS.to_owned(), exercise.to_owned())].is_empty();
+    assert_eq!(["read::release", "split::wait_for_ids"].map(has_fields), [true, false], "fields go with their design");
     let readme = &files.texts["README.md"];
     assert!(
         readme.contains("start [project 2C](docs/lab/2c-snapshots.md)") && !readme.contains("project 1"),

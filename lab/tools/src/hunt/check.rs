@@ -36,10 +36,11 @@ pub fn run(projects: &[String]) -> Result<()> {
     for (solution, pieces) in [("reference", Pieces::new()), ("second", plain::load(&Markers::load(&labs)?)?)] {
         for group in &groups {
             let later = &labs.projects[handout::partial::projects(&labs, &group.project)?.len()..];
-            let piece = |file: &Marked, region: &Region| match later.iter().any(|it| tag_of(it) == region.tag) {
-                true => Some(blank::todo(file, region)),
-                false => pieces.get(&plain::key(region)).cloned(),
-            };
+            let piece =
+                |file: &Marked, region: &Region| match later.iter().any(|it| tag_of(it) == file.owner(region).tag) {
+                    true => Some(blank::todo(file, region)),
+                    false => pieces.get(&plain::key(region)).cloned(),
+                };
             let solved = files.filled(&markers, |_| "", piece);
             survivors.extend(check_group(&scratch, solution, &solved, group)?);
         }

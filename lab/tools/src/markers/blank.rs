@@ -2,8 +2,11 @@
 
 use super::{Marked, Region};
 
-/// What stands in the place of a piece.
+/// What stands in the place of a piece. A field block is empty.
 pub fn todo(file: &Marked, region: &Region) -> String {
+    if !region.is_exercise() {
+        return String::new();
+    }
     let mut lines = file.text.lines().skip(region.begin);
     let marker = lines.next().unwrap_or_default();
     let indent = &marker[..marker.len() - marker.trim_start().len()];

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Markers, Region, blank, tag_of};
+use super::{Marked, Markers, Region, blank, tag_of};
 use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
@@ -55,7 +55,7 @@ pub fn run(ids: &[String], earlier: Option<&[String]>) -> Result<()> {
 
 /// Type-checks real stubs. Beside a solution, one compiles even if only the solution lets the compiler infer a type.
 fn compile_stubs(runner: &Runner, markers: &Markers, projects: &[&Project]) -> Result<()> {
-    let stub = |file: &_, region: &Region| is_in(projects, region).then(|| blank::todo(file, region));
+    let stub = |file: &Marked, region: &Region| is_in(projects, file.owner(region)).then(|| blank::todo(file, region));
     Snapshot::of_tree()?.filled(markers, |_| "", stub).write(runner.folder())?;
     let stages = projects.iter().flat_map(|project| project.stages(false));
     for arguments in BTreeSet::from_iter(stages.map(|stage| stage.cargo)) {

@@ -72,6 +72,13 @@ impl Marked {
         text
     }
 
+    /// The exercise that a field block is named after, which is then a *design exercise*; otherwise the piece itself.
+    /// Such a block is part of that exercise's solution, so the two are handed out, withheld and taken together.
+    pub(crate) fn owner<'a>(&'a self, piece: &'a Region) -> &'a Region {
+        let name = piece.name.trim_end_matches("::types");
+        self.regions.iter().find(|it| !piece.is_exercise() && it.is_exercise() && it.name == name).unwrap_or(piece)
+    }
+
     /// The code between the markers of a piece.
     pub fn piece(&self, region: &Region) -> String {
         let lines: Vec<&str> = self.text.lines().take(region.end).skip(region.begin + 1).collect();

@@ -94,7 +94,7 @@ pub fn load(markers: &Markers) -> Result<Pieces> {
         let path = tree::root().join(&name);
         pieces.extend(pieces_of(&fs::read_to_string(&path).map_err(at(&path))?));
     }
-    let is_known = |(tag, name): &(String, String)| markers.regions().any(|r| (&r.tag, &r.name) == (tag, name));
+    let is_known = |wanted: &(String, String)| markers.files().flat_map(|it| &it.regions).any(|it| key(it) == *wanted);
     let lost = pieces.keys().filter(|key| !is_known(key));
     let problems: Vec<String> =
         lost.map(|(tag, name)| format!("{FOLDER}: the tree has no exercise {tag} {name}")).collect();

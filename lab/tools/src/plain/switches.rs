@@ -6,7 +6,7 @@ use crate::{
     bugs::switch::{Version, select, value_of},
     error::Result,
     handout::additions::Addition,
-    markers::{Markers, Region},
+    markers::{Marked, Markers, Region},
     snapshot::Snapshot,
     test_project::{Program, Runner},
 };
@@ -37,7 +37,11 @@ pub fn write(
         }
         select(&versions, &second[key])
     };
-    let piece = |_: &_, region: &Region| second.contains_key(&key(region)).then(|| switch(region));
+    // A design exercise gets the fields and types of both solutions, so their names must differ.
+    let piece = |file: &Marked, region: &Region| {
+        let code = second.get(&key(region))?;
+        Some(if region.is_exercise() { switch(region) } else { format!("{}\n{code}", file.piece(region)) })
+    };
     Snapshot::of_tree()?.filled(markers, |_| "", piece).write(runner.folder())
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: only the repository has the reference. Taken code is marked, and the code that it replaces is kept.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::{
     error::{Error, Result, at},
@@ -22,6 +22,8 @@ struct Reference {
     file: String,
     region: Region,
     code: String,
+    /// The field blocks of a design exercise, by name.
+    blocks: BTreeMap<String, String>,
     /// The steps that this code solves, each with its project's tag.
     steps: Vec<String>,
 }
@@ -43,20 +45,25 @@ pub fn run(work: &Path, wanted: &str, take: bool) -> Result<String> {
     let text = String::from_utf8(text).map_err(|_| Error::Usage(format!("save {} as UTF-8 first", path.display())))?;
     let file = Marked { regions: markers::regions_in(&text), text };
     let region = file.regions.iter().find(|it| format!("{} {}", it.tag, it.name) == name).ok_or_else(missing)?;
-    let (own, place) = (file.piece(region), format!("{}:{}", reference.file, region.begin + 1));
-    let steps = reference.steps.join(" and ");
+    let own_blocks = blocks_of(&file, region);
+    if own_blocks.keys().ne(reference.blocks.keys()) {
+        return Err(missing());
+    }
+    let place = format!("{}:{}", reference.file, region.begin + 1);
+    let (own, steps) = (with_blocks(&file.piece(region), &own_blocks), reference.steps.join(" and "));
     if !take {
-        let (own, code) = (unindented(&own), unindented(&reference.code));
+        let (own, code) = (unindented(&own), unindented(&with_blocks(&reference.code, &reference.blocks)));
         let offer = format!("To use it in place of yours, add TAKE=1. You then get no points for {steps}.");
         return Ok(format!("Your {name}, in {place}:\n\n{own}\nThe reference:\n\n{code}\n{offer}\n"));
     }
     check_version(work, &stamp)?;
     let code = reference.steps.iter().fold(reference.code, |code, step| taken::marked(&code, step));
     let mut report = format!("{place} now has the reference. You get no points for {steps}.\n");
-    if own != code && !markers::is_stub(&region.tag, &region.name, &own) {
+    if own != with_blocks(&code, &reference.blocks) && !markers::is_stub(&region.tag, &region.name, &own) {
         report += &format!("Your code is in {}.\n", keep(work, region, &own)?);
     }
-    let edited = file.with(|it| (it == region).then(|| code.clone()));
+    let edited =
+        file.with(|it| if it == region { Some(code.clone()) } else { reference.blocks.get(&it.name).cloned() });
     replace(&path, &if file.text.contains("\r\n") { edited.replace('\n', "\r\n") } else { edited })?;
     Ok(format!("{report}Next: cd {} && make watch\n", release::quoted(work)))
 }
@@ -71,8 +78,21 @@ impl Reference {
         let (name, file, region) = all.find(|(.., region)| project.edits(step, region)).ok_or_else(none)?;
         let is_exercise = matches!(StepKind::of(step), StepKind::Exercise(_));
         let (code, steps) = additions::solution(&additions::load(&markers)?, file, region, |_| is_exercise);
-        Ok(Self { file: name.to_owned(), region: region.clone(), code, steps })
+        Ok(Self { file: name.to_owned(), region: region.clone(), code, blocks: blocks_of(file, region), steps })
     }
+}
+
+fn blocks_of(file: &Marked, exercise: &Region) -> BTreeMap<String, String> {
+    let blocks = file.regions.iter().filter(|it| !it.is_exercise() && file.owner(it) == exercise);
+    blocks.map(|it| (it.name.clone(), file.piece(it))).collect()
+}
+
+/// An exercise's code, and then each of its blocks that has code.
+fn with_blocks(code: &str, blocks: &BTreeMap<String, String>) -> String {
+    let filled = blocks.iter().filter(|(_, block)| !block.trim().is_empty());
+    filled.fold(code.to_owned(), |all, (name, block)| {
+        format!("{}\n    // FIELDS {name}\n{}", unindented(&all), unindented(block))
+    })
 }
 
 /// Fails if `work` is from another version of this tree: its given code may lack what the reference calls, and its

@@ -54,6 +54,25 @@ fn taken_code_is_marked_and_what_it_replaces_is_kept_once() {
 }
 
 #[test]
+fn a_design_exercise_is_shown_kept_and_taken_with_its_fields_and_types() {
+    let (work, name) = (handout("attempt()"), "raftstore/src/peer/read/barrier.rs");
+    let text = fs::read_to_string(tree::root().join(name)).unwrap();
+    let solved = Marked { regions: markers::regions_in(&text), text };
+    let own = solved.with(|it| Some(format!("my {} {}", it.tag, it.name)));
+    tree::write(&work.path().join(name), &own).unwrap();
+    let report = run(work.path(), "read::release", false).unwrap();
+    assert!(report.contains("my FIELDS read::release\n") && report.contains("struct Request"), "{report}");
+
+    run(work.path(), "read::release", true).unwrap();
+    let read = |name: &str| fs::read_to_string(work.path().join(name)).unwrap();
+    assert_eq!(String::from_iter(read(name).split_inclusive('\n').filter(|it| !taken::is_marked(it))), solved.text);
+    assert_eq!(read(&format!("{KEPT}/2B-read-release-1.txt")).matches("my ").count(), 3);
+
+    tree::write(&work.path().join(name), &own.replace("begin FIELDS read::release ", "begin FIELDS other ")).unwrap();
+    assert!(run(work.path(), "read::release", true).unwrap_err().to_string().contains("restore its markers"));
+}
+
+#[test]
 fn a_wrong_directory_or_exercise_is_an_error_with_a_remedy() {
     let work = handout("attempt()");
     for (directory, exercise, remedy) in [

@@ -6,9 +6,9 @@ use tempfile::TempDir;
 
 use super::{Lab, Results, changes::Changes, progress, submission, watch};
 use crate::{
-    grade::{given, view::View},
+    grade::{given, submission::Submission, view::View},
     labs::Labs,
-    markers::helpers,
+    markers::{Markers, helpers},
     scoring::tests::{example, with},
     test_project::Outcome,
     tree,
@@ -101,6 +101,28 @@ fn a_project_is_graded_with_the_students_other_exercises_and_fields_on_their_own
     assert_eq!([handout.view("2aa"), handout.view("2ab")], [Ok(tidy.clone()), Ok(tidy)]);
     let view = handout.edit("given: u8,\n", "given: u8,\nstray: u8,\n").view("2ab").unwrap();
     assert_eq!(view, handout.lab().read(NAME).replace("stray: u8,", ""));
+}
+
+#[test]
+fn a_design_exercise_has_the_given_fields_only_with_the_given_code() {
+    let file = |fields: &str, code: &str| {
+        let block = |marker: &str, code: &str| format!("// lab:begin {marker} hint=\"h\"\n{code}\n// lab:end\n");
+        [block("FIELDS one", fields), block("2AA one", code), block("2AB three", "other()")].concat()
+    };
+    let (labs, upload) = (Labs::parse(LABS).unwrap(), tempfile::tempdir().unwrap());
+    let markers = Markers::of(&labs, &[(NAME.to_owned(), file("secret: u8,", "secret()"))].into()).unwrap();
+    let graded = |text: &str, is_isolated: bool| {
+        tree::write(&upload.path().join(NAME), text).unwrap();
+        let (submission, project) = (Submission::read(upload.path(), &markers), &labs.projects[1]);
+        let view = View::new(&labs, project, &markers, &submission).unwrap();
+        let view = if is_isolated { view.isolated(project) } else { view };
+        let text = view.files(&|_| true, |_, _| None).remove(NAME).unwrap();
+        ["own: u8", "secret: u8", "secret()"].map(|code| text.contains(code))
+    };
+    let own = file("own: u8,", "own()");
+    assert_eq!(graded(&own, false), [true, false, false]);
+    assert_eq!(graded(&own.replace("FIELDS one", "FIELDS lost"), false), [false; 3]);
+    assert_eq!(graded(&own, true), [false, true, true]);
 }
 
 #[test]
