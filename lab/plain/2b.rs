@@ -74,3 +74,36 @@ while let Some(proposal) = proposals.pop_front() {
 }
 Ok(())
 // lab:end
+
+// lab:begin 2B read::release  hint="one request at a time; the reads that arrive meanwhile share the next"
+for response in responses {
+    if self.phase == Phase::Sent(response.request) {
+        self.phase = Phase::Confirmed(response.index);
+    }
+}
+if matches!(self.phase, Phase::Confirmed(index) if index <= applied) {
+    self.served = self.covered;
+    self.phase = Phase::Idle;
+}
+if self.phase == Phase::Idle && self.served < arrived {
+    self.phase = send().map_or(Phase::Idle, Phase::Sent);
+    self.covered = arrived;
+}
+self.served
+// lab:end
+
+// lab:begin FIELDS read::release  hint="the one request, and two counts of reads"
+phase: Phase,
+covered: u64,
+served: u64,
+// lab:end
+
+// lab:begin FIELDS read::release::types  hint="what the one request waits for"
+#[derive(Default, PartialEq)]
+enum Phase {
+    #[default]
+    Idle,
+    Sent(u64),
+    Confirmed(u64),
+}
+// lab:end

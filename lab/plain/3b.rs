@@ -78,3 +78,48 @@ let cause = ChangeCause::Split(Split { parts: all, skipped });
 region.emit(entry, EventKind::Changed(RegionChange { cause, before, after: region.region.clone() }));
 Ok(())
 // lab:end
+
+// lab:begin 3B split::wait_for_ids  hint="an event only updates a table of splits; one rule then decides, so a changed epoch ends the wait early"
+let (now, table) = (self.ticks.now(), &mut self.splits.ids.wait.table);
+match event {
+    WaitEvent::Requested { number, keys, waiting } => {
+        table.insert(number, Row { keys, waiting, since: now, region: self.region.clone(), result: None });
+    }
+    WaitEvent::Response { number, ids } => {
+        if let Some(row) = table.get_mut(&number) {
+            row.result = Some(ids.map_err(|reason| Refusal::ServerIsBusy { reason }));
+        }
+    }
+    WaitEvent::Cancelled(refusal) => table.values_mut().for_each(|row| row.result = Some(Err(refusal.clone()))),
+    WaitEvent::Tick => {}
+}
+for (number, row) in std::mem::take(table) {
+    match row.result {
+        Some(Err(refusal)) => row.waiting.refuse(refusal),
+        _ if row.region.region_epoch != self.region.region_epoch => {
+            row.waiting.refuse(Refusal::EpochNotMatch { current: self.current_regions() });
+        }
+        Some(Ok(ids)) if ids.len() == row.keys.len() => self.propose_admin(self.split_command(row.keys, ids), row.waiting),
+        Some(Ok(_)) => row.waiting.refuse(self.admin_refused("wrong number of ids")),
+        None if now - row.since >= self.context.config.split_wait_ticks => {
+            row.waiting.refuse(Refusal::ServerIsBusy { reason: "no ids".to_owned() });
+        }
+        None => drop(self.splits.ids.wait.table.insert(number, row)),
+    }
+}
+!self.splits.ids.wait.table.is_empty()
+// lab:end
+
+// lab:begin FIELDS split::wait_for_ids  hint="the splits, by the number of their request"
+table: std::collections::BTreeMap<u64, Row>,
+// lab:end
+
+// lab:begin FIELDS split::wait_for_ids::types  hint="a split, and what has happened to it"
+struct Row {
+    keys: Vec<Bytes>,
+    waiting: Waiting,
+    since: u64,
+    region: std::sync::Arc<proto::metapb::Region>,
+    result: Option<Result<Vec<SplitId>, Refusal>>,
+}
+// lab:end

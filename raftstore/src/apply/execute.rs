@@ -33,7 +33,7 @@ impl<E: Engine> ApplyWorker<E> {
             return Ok(Ok(Outcome::Written(None))); // a new leader's no-op
         }
         let command = entry::decode(entry).map_err(|what| corrupted(region, entry, &what))?;
-        if let Err(refusal) = check(region, &command) {
+        if let Err(refusal) = check_command(region, &command) {
             return Ok(Err(refusal));
         }
         match command.body {
@@ -106,15 +106,16 @@ impl<E: Engine> ApplyWorker<E> {
     }
 }
 
-/// Repeats the epoch and key checks at the entry's position in the log (S-EPOCH-APPLY, S-KEY-APPLY).
-fn check(region: &ApplyRegion, command: &Command) -> Result<(), Refusal> {
-    command.rule.check(&region.region, &command.epoch).map_err(|_| Refusal::EpochNotMatch {
-        current: [&region.region].into_iter().chain(&region.split_off).map(|known| (**known).clone()).collect(),
-    })?;
+/// Decides whether a committed command takes effect (S-EPOCH-APPLY, S-KEY-APPLY).
+pub(super) fn check_command(region: &ApplyRegion, command: &Command) -> Result<(), Refusal> {
+    // lab:begin 2B apply::check_command  hint="a command whose epoch does not fit the region at this point of the log is rejected with the current regions; otherwise a write with a key outside the region is rejected"
+    let mismatch = |_| Refusal::EpochNotMatch { current: region.current_regions() };
+    command.rule.check(&region.region, &command.epoch).map_err(mismatch)?;
     match &command.body {
         Body::Write(write) => write.check_keys(&region.region),
         Body::Admin(..) => Ok(()),
     }
+    // lab:end
 }
 
 pub(super) fn corrupted(region: &ApplyRegion, entry: &Entry, what: &str) -> Error {

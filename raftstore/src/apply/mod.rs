@@ -4,7 +4,7 @@
 //! holds both the data and each region's apply state, so every entry takes effect exactly once. It is normally not
 //! synced: after a crash, the entries are replayed from the Raft log.
 //!
-//! A round writes the batch, then responds to the clients (S-ANSWER), and then notifies the peers.
+//! Invariant S-ANSWER: no write is acknowledged before it is in the engine. The peers are notified last.
 
 mod admin;
 mod conf_change;
@@ -77,6 +77,11 @@ pub(crate) struct ApplyRegion {
 }
 
 impl ApplyRegion {
+    /// The regions for an `EpochNotMatch` response.
+    fn current_regions(&self) -> Vec<Region> {
+        [&self.region].into_iter().chain(&self.split_off).map(|known| (**known).clone()).collect()
+    }
+
     /// Records an event of this entry, which the peer receives after the batch is written.
     pub(crate) fn emit(&mut self, entry: &Entry, kind: EventKind) {
         self.events.push(RegionEvent { region_id: self.region.id, index: entry.index, term: entry.term, kind });
@@ -100,6 +105,15 @@ pub(crate) enum Outcome {
 enum Response {
     Write(WriteCallback, WriteResult),
     Admin(AdminCallback, Result<Box<AdminResponse>, Refusal>),
+}
+
+impl Response {
+    fn send(self) {
+        match self {
+            Response::Write(callback, result) => callback(result),
+            Response::Admin(callback, result) => callback(result.map(|response| *response)),
+        }
+    }
 }
 
 /// The stage that applies committed entries.
@@ -368,11 +382,20 @@ impl<E: Engine> ApplyWorker<E> {
         }
     }
 
-    /// Writes the batch together with the changed apply states, and then responds to the clients.
+    /// Makes all that is applied so far take effect, for the engine and for the clients.
     pub(crate) fn flush(&mut self) -> Result<()> {
+        // lab:begin 2B apply::flush  hint="the engine has the batch and the apply state of each changed region of this round, all or none of them after a crash; the queued responses are sent once, and only if that write succeeds"
         for region in self.worked_on.iter().filter_map(|id| self.regions.get(id)).filter(|r| r.changed) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
         }
+        self.write_batch()?;
+        self.responses.drain(..).for_each(Response::send);
+        Ok(())
+        // lab:end
+    }
+
+    /// Moves `self.batch` into the engine, atomically.
+    fn write_batch(&mut self) -> Result<()> {
         if !self.batch.is_empty() {
             let durability = if self.must_sync { Durability::Sync } else { Durability::Buffered };
             self.kv.write(std::mem::take(&mut self.batch), durability)?;
@@ -380,12 +403,6 @@ impl<E: Engine> ApplyWorker<E> {
                 self.gauge.advance(); // one task may need any number of syncs
             }
             self.metrics.apply_batches.inc();
-        }
-        for response in self.responses.drain(..) {
-            match response {
-                Response::Write(callback, result) => callback(result),
-                Response::Admin(callback, result) => callback(result.map(|response| *response)),
-            }
         }
         Ok(())
     }

@@ -25,7 +25,6 @@ pub fn changes_of(request: &AdminRequest) -> Option<&[ChangePeerRequest]> {
 pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
     let request = command.admin_request.as_ref()?;
     let changes = changes_of(request)?;
-    // lab:begin 3B membership::encode  hint="V1 for ChangePeer, otherwise V2, whose transition is Explicit for several changes; the context holds the whole encoded command"
     // With `Auto`, Raft would leave the joint configuration of several changes by an entry that has no command.
     let context = command.encode_to_vec().into();
     Some(match (request.cmd_type(), changes) {
@@ -41,7 +40,6 @@ pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
             Change::V2(ConfChangeV2 { transition, changes: changes.iter().map(single).collect(), context })
         }
     })
-    // lab:end
 }
 
 /// The command and the change that an entry of the log carries.
@@ -50,7 +48,6 @@ pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
 /// [`Error::Corrupted`] if the command is missing or contradicts the change; raft-core's error if the entry holds no
 /// conf change.
 pub fn decode(entry: &Entry) -> Result<(RaftCmdRequest, ConfChangeV2)> {
-    // lab:begin 3B membership::decode  hint="the inverse of encode; anything in the context but a conf change with the same changes, in the same order, is Error::Corrupted"
     // A missing context is an error, never an empty command.
     let broken = |what: String| Error::Corrupted(format!("conf change at index {}: {what}", entry.index));
     let change = raft_core::decode_conf_change(entry)?;
@@ -65,7 +62,6 @@ pub fn decode(entry: &Entry) -> Result<(RaftCmdRequest, ConfChangeV2)> {
         Some(wanted) if same(wanted) => Ok((command, change)),
         _ => Err(broken("the command in its context does not match it".to_owned())),
     }
-    // lab:end
 }
 
 fn single(change: &ChangePeerRequest) -> ConfChangeSingle {

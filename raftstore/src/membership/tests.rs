@@ -156,7 +156,7 @@ fn entry(change: &Change) -> Entry {
 }
 
 #[test]
-fn encode_keeps_the_changes_and_the_command_3b() {
+fn encode_keeps_the_changes_and_the_command() {
     use proto::eraftpb::ConfChangeTransition::{Auto, Explicit};
     for (mut command, form, changes) in [
         (older_command(change(REMOVE, 12, 2)), None, vec![(REMOVE, 12)]),
@@ -176,7 +176,7 @@ fn encode_keeps_the_changes_and_the_command_3b() {
 }
 
 #[test]
-fn a_conf_change_is_encoded_in_the_form_that_raft_needs_and_decoded_again_3b() {
+fn a_conf_change_is_encoded_in_the_form_that_raft_needs_and_decoded_again() {
     use proto::eraftpb::ConfChangeTransition::{Auto, Explicit};
     for (case, command, expected) in [
         ("ChangePeer", older_command(change(REMOVE, 12, 2)), None),
@@ -194,7 +194,7 @@ fn a_conf_change_is_encoded_in_the_form_that_raft_needs_and_decoded_again_3b() {
 }
 
 #[test]
-fn a_conf_change_entry_without_its_own_command_is_corrupted_3b() {
+fn a_conf_change_entry_without_its_own_command_is_corrupted() {
     let add = |ids: &[u64]| command(ids.iter().map(|id| change(ADD, *id, id % 10)).collect());
     let no_conf_change = RaftCmdRequest { admin_request: Some(AdminRequest::default()), ..Default::default() };
     for (case, proposed, context) in [

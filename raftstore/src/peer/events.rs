@@ -8,7 +8,7 @@
 //! | region map | the ranges of all regions | [`StoreMeta::on_event`](crate::meta::StoreMeta::on_event) |
 //! | peer | its region and its role | `Peer::update_region` |
 //! | new peers | the other parts of a split | `Peer::start_new_peers`, in `split.rs` |
-//! | splits | the region's size, pending splits | `Splits::on_event` |
+//! | splits | the region's size, pending splits | `Peer::update_splits` |
 //! | proposals | pending writes and epoch changes | `Proposals::on_event` |
 //! | reads | pending reads | `ReadQueue::on_event` |
 //! | extensions | their own | `hooks::on_event` |
@@ -68,7 +68,7 @@ impl<E: Engine> Peer<E> {
         let first_new = effects.created.len();
         self.start_new_peers(&event, &uninitialized, effects)?;
         let not_leader = self.not_leader();
-        self.splits.on_event(&event, &not_leader);
+        self.update_splits(&event, &not_leader);
         self.proposals.on_event(&event, &not_leader, &self.context.metrics);
         self.reads.on_event(&event, &not_leader);
         hooks::on_event(self, &event, &mut effects.created[first_new..])?;

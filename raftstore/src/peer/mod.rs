@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `request.rs` | The checks that every request passes |
 //! | `write/` | Batching and proposing writes, and tracking their callbacks |
-//! | `read.rs` | ReadIndex reads |
+//! | `read/` | ReadIndex reads |
 //! | `admin/` | Log compaction, conf changes, leader transfers and splits |
 //! | `raft/` | Receiving Raft messages, and turning each `Ready` into effects |
 //! | `snapshot.rs` | Requesting, accepting and restoring snapshots |
@@ -64,7 +64,7 @@ use crate::{
     region,
 };
 
-pub use admin::split::SplitQuestion;
+pub use admin::split_ids::SplitQuestion;
 pub use context::{Effects, PeerContext};
 pub(crate) use raft::ready::is_initial;
 pub use report::PeerStatus;
@@ -167,10 +167,7 @@ impl<E: Engine> Peer<E> {
             PeerMessage::Persisted { ready } => self.on_persisted(self.backlog.durable_with(ready)),
             PeerMessage::LogDeleted { to } => self.on_log_deleted(to, effects),
             PeerMessage::SplitChecked(checked) => self.on_split_checked(checked, effects),
-            PeerMessage::SplitIds { question, ids } => {
-                let ids = self.check_allocated_ids(question, ids);
-                self.on_split_ids(question, ids);
-            }
+            PeerMessage::SplitIds { question, ids } => self.on_split_ids(question, ids),
             PeerMessage::RegionKnown(known) => self.on_region_known(&known, effects),
             PeerMessage::SplitOff { region, campaign } => self.on_split_off(&region, campaign),
             PeerMessage::SnapshotGenerated { ticket, snapshot } => self.on_snapshot_generated(&ticket, snapshot),
@@ -235,7 +232,7 @@ impl<E: Engine> Peer<E> {
         hooks::after_tick(self, missed, effects);
     }
 
-    /// Ends the round: proposes the queued writes, handles every `Ready`, and serves the reads whose index is applied.
+    /// Ends the round: proposes the queued writes, handles every `Ready`, and serves the reads that are released.
     ///
     /// # Errors
     /// Those of the engines; they are fatal for the store.
@@ -250,7 +247,7 @@ impl<E: Engine> Peer<E> {
         self.finish_probe();
         self.propose_waiting_writes();
         hooks::before_ready(self);
-        self.start_read_round();
+        self.advance_reads(&[]);
         self.handle_readies(effects)?;
         self.hold_responses(effects);
         self.continue_restore(effects)?;

@@ -49,7 +49,7 @@ pub struct PeerStorage<E: Engine> {
     log_bytes: u64,
     pub(crate) generation: Generation,
     pub(crate) catch_up_terms: crate::ext::catch_up::Terms,
-    // lab:begin FIELDS PeerStorage  hint="your own fields; their initial values go into the next FIELDS blocks"
+    // lab:begin FIELDS PeerStorage  hint="your own fields; their initial values go into the next FIELDS block"
     // lab:end
 }
 
@@ -61,43 +61,33 @@ impl<E: Engine> PeerStorage<E> {
     /// [`Error::LogLost`] if the log ends before the applied index or lacks its last entry; [`Error::Corrupted`] if
     /// records do not decode or contradict each other; the engines' errors.
     pub fn load(engines: &Engines<E>, config: &Config, region: &Region) -> Result<(Self, u64)> {
-        let apply: RaftApplyState = read(&engines.kv, Cf::Raft, &keys::apply_state(region.id))?
-            .ok_or_else(|| Error::Corrupted(format!("region {} has no apply state", region.id)))?;
-        let truncated = apply.truncated_state.unwrap_or_default();
-        let raft_state = read(&engines.raft, Cf::Default, &keys::raft_state(region.id))?;
-        let mut raft_state = initial_raft_state(raft_state);
-        let last = raft_state.last_index;
-        let (id, truncated_index, applied) = (region.id, truncated.index, apply.applied_index);
-        if truncated_index > applied {
-            return Err(Error::Corrupted(format!(
-                "region {id}: truncated index {truncated_index} is above applied index {applied}"
-            )));
+        let mut storage = Self::empty(&engines.raft, config, region.id, conf_state(region));
+        let applied = storage.recover(&engines.kv)?;
+        Ok((storage, applied))
+    }
+
+    /// Sets `raft_state`, `truncated` and `last_term` from the two engines, and returns the applied index.
+    fn recover(&mut self, kv: &E) -> Result<u64> {
+        // lab:begin 2B peer_storage::recover  hint="the storage describes the log and the hard state that a crash left, and the result is the applied index; the commit index is not below it; records that are missing or contradict each other are an error"
+        let id = self.region_id;
+        let apply: RaftApplyState = read(kv, Cf::Raft, &keys::apply_state(id))?
+            .ok_or_else(|| Error::Corrupted(format!("region {id} has no apply state")))?;
+        self.truncated = apply.truncated_state.unwrap_or_default();
+        self.raft_state = initial_raft_state(read(&self.raft, Cf::Default, &keys::raft_state(id))?);
+        let (truncated, applied, last) = (self.truncated.index, apply.applied_index, self.raft_state.last_index);
+        if truncated > applied {
+            let reason = format!("region {id}: truncated index {truncated} is above applied index {applied}");
+            return Err(Error::Corrupted(reason));
         }
         if applied > last {
             return Err(Error::LogLost(format!("region {id} has applied entry {applied}, but its log ends at {last}")));
         }
         // The commit index is written only together with entries, so the applied index may be higher.
-        let hard_state = raft_state.hard_state.get_or_insert_default();
+        let hard_state = self.raft_state.hard_state.get_or_insert_default();
         hard_state.commit = hard_state.commit.max(applied);
-        let mut storage = PeerStorage {
-            raft: engines.raft.clone(),
-            region_id: region.id,
-            conf_state: conf_state(region),
-            raft_state,
-            truncated,
-            last_term: 0,
-            cache: EntryCache::new(config.entry_cache_bytes),
-            log_bytes: 0,
-            generation: Generation::default(),
-            catch_up_terms: Default::default(),
-            // lab:begin FIELDS PeerStorage::initial  hint="the initial values of your own fields"
-            // lab:end
-        };
-        storage.last_term = match storage.truncated.index == last {
-            true => storage.truncated.term,
-            false => storage.read_entry(last)?.term,
-        };
-        Ok((storage, applied))
+        self.last_term = if truncated == last { self.truncated.term } else { self.read_entry(last)?.term };
+        Ok(applied)
+        // lab:end
     }
 
     /// The empty log of an uninitialised peer. It keeps the term and vote of an earlier uninitialised peer of the
@@ -108,21 +98,26 @@ impl<E: Engine> PeerStorage<E> {
     pub fn uninitialized(raft: &E, config: &Config, region_id: u64) -> Result<Self> {
         let found: Option<RaftLocalState> = read(raft, Cf::Default, &keys::raft_state(region_id))?;
         let hard_state = found.and_then(|state| state.hard_state).unwrap_or_default();
-        let hard_state = Some(HardState { commit: 0, ..hard_state });
-        Ok(PeerStorage {
+        let mut storage = Self::empty(raft, config, region_id, ConfState::default());
+        storage.set_hard_state(HardState { commit: 0, ..hard_state });
+        Ok(storage)
+    }
+
+    fn empty(raft: &E, config: &Config, region_id: u64, conf_state: ConfState) -> Self {
+        PeerStorage {
             raft: raft.clone(),
             region_id,
-            conf_state: ConfState::default(),
-            raft_state: RaftLocalState { hard_state, last_index: 0 },
+            conf_state,
+            raft_state: RaftLocalState::default(),
             truncated: RaftTruncatedState::default(),
             last_term: 0,
             cache: EntryCache::new(config.entry_cache_bytes),
             log_bytes: 0,
             generation: Generation::default(),
             catch_up_terms: Default::default(),
-            // lab:begin FIELDS PeerStorage::uninitialized  hint="the initial values of your own fields"
+            // lab:begin FIELDS PeerStorage::initial  hint="the initial values of your own fields"
             // lab:end
-        })
+        }
     }
 
     /// The largest id in the entries after `applied`, or 0. No region state has these ids until the entries are

@@ -20,13 +20,11 @@ const TIMESTAMP: usize = 8;
 
 /// A short split key `b` with `before < b <= key`, or `None` if none is found.
 pub fn bound_between(before: &[u8], key: &[u8]) -> Option<Bytes> {
-    // lab:begin 3B split::bound_between  hint="an encoded key b with before < b <= key, or None; prefers a transactional key's own encoding, then the shortest encoded prefix, then bound_for_raw"
     let fits = |bound: &Vec<u8>| before < bound.as_slice() && bound.as_slice() <= key;
     let own = encoded_prefix(key).map(<[u8]>::to_vec);
     let of_prefixes = (1..=key.len().min(GROUP)).map(|len| encode_bytes(&key[..len]));
     let last = bound_for_raw(key).map(Vec::from);
     own.into_iter().chain(of_prefixes).chain(last).find(fits).map(Bytes::from)
-    // lab:end
 }
 
 /// E(user key) of a key of a transactional column family.
@@ -51,7 +49,6 @@ pub fn bound_for_raw(key: &[u8]) -> Option<Bytes> {
 /// # Errors
 /// [`Refusal::AdminRefused`] names the first key that is wrong.
 pub fn check_split_keys<'a>(region: &Region, keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), Refusal> {
-    // lab:begin 3B split::check_split_keys  hint="Ok only for encoded keys that, in their given order, divide the region into two or more nonempty ranges; an empty end key is unbounded; otherwise AdminRefused"
     let refuse = |key: &Bytes, why: &str| {
         let reason = format!("key \"{}\" {why}", key.escape_ascii());
         Err(Refusal::AdminRefused { region_id: region.id, reason })
@@ -75,5 +72,4 @@ pub fn check_split_keys<'a>(region: &Region, keys: impl IntoIterator<Item = &'a 
         0 => Err(Refusal::AdminRefused { region_id: region.id, reason: "no split key was given".to_owned() }),
         _ => Ok(()),
     }
-    // lab:end
 }

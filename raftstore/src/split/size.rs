@@ -93,8 +93,6 @@ pub struct RegionSize {
     idle_checks: u64,
     /// The bytes put since the last scan began, whatever its result.
     unscanned_bytes: u64,
-    // lab:begin FIELDS RegionSize  hint="your own fields; they start as Default::default()"
-    // lab:end
 }
 
 impl RegionSize {
@@ -198,7 +196,6 @@ impl RegionSize {
 
     /// Whether the region should be scanned.
     pub fn is_check_due(&self, limits: &SplitLimits) -> bool {
-        // lab:begin 3B split::is_check_due  hint="true if the region was never scanned, or if it could exceed a maximum and the puts since the last scan reach the split size divided by RECHECK_FRACTION"
         // A put may overwrite a key and a delete may find none. So the upper bound decides, which counts every put as
         // new and ignores deletes.
         let Some((bytes, keys)) = self.checked else { return true };
@@ -207,6 +204,5 @@ impl RegionSize {
         let has_grown = self.since.put_bytes >= (limits.split_bytes / RECHECK_FRACTION).max(1)
             || self.since.put_keys >= (limits.split_keys / RECHECK_FRACTION).max(1);
         may_be_large && has_grown
-        // lab:end
     }
 }

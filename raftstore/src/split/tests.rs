@@ -63,7 +63,7 @@ fn parts(keys: &[String], cuts: &[Bytes]) -> Vec<usize> {
 }
 
 #[test]
-fn a_bound_is_an_encoding_between_two_raw_keys_where_they_differ_early_3b() {
+fn a_bound_is_an_encoding_between_two_raw_keys_where_they_differ_early() {
     let keys: &[&[u8]] =
         &[b"a", b"a\0", b"ab", b"abc", b"abcdefgh1", b"abcdefgi", b"abcdefgi2", b"b", b"user1", b"\xff\xff"];
     for pair in keys.windows(2) {
@@ -82,7 +82,7 @@ fn a_bound_is_an_encoding_between_two_raw_keys_where_they_differ_early_3b() {
 }
 
 #[test]
-fn a_split_key_never_separates_the_versions_of_a_key_3b() {
+fn a_split_key_never_separates_the_versions_of_a_key() {
     let version = |key: &str, ts: u64| [encode_bytes(key.as_bytes()), ts.to_be_bytes().to_vec()].concat();
     let (k1, k2) = (encode_bytes(b"k1"), encode_bytes(b"k2"));
     for (case, before, key, expected) in [
@@ -110,7 +110,7 @@ fn a_cut_before_a_short_raw_key_is_exact() {
 }
 
 #[test]
-fn split_keys_must_cut_into_parts_that_are_not_empty_3b() {
+fn split_keys_must_cut_into_parts_that_are_not_empty() {
     let key = |text: &str| Bytes::from(encode_bytes(text.as_bytes()));
     let bounded = region(&key("b"), &key("y"));
     check_split_keys(&bounded, &[key("c"), key("m")]).expect("these split keys are valid");
@@ -337,7 +337,7 @@ fn a_walk_that_the_region_has_outlived_tells_nothing() {
 }
 
 #[test]
-fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3b() {
+fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last() {
     let limits = limits(1_000, 640);
     let grown = |bytes: usize| {
         let mut growth = Growth::default();
@@ -382,7 +382,7 @@ fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3
 }
 
 #[test]
-fn a_split_check_is_due_exactly_at_its_thresholds_3b() {
+fn a_split_check_is_due_exactly_at_its_thresholds() {
     // A check needs 40 new bytes or 4 new keys with the first limits, and one of either with the second.
     let large = SplitLimits { max_keys: 100, split_keys: 64, ..limits(1_000, 640) };
     let tiny = SplitLimits { split_bytes: 8, split_keys: 8, ..large };

@@ -25,7 +25,7 @@ use crate::{
     fixture::{Fixture, REGION, envelope, epoch, keys_in, message, no_op, peer, region, write},
     keys,
     message::PeerMessage,
-    records::put_tombstone,
+    records::{put_first_state, put_tombstone},
 };
 
 /// Notes whether a message reaches a peer while the region map is locked. With threads, the peer may run at once and
@@ -97,6 +97,19 @@ fn a_message_without_a_peer_creates_one_or_is_buffered_or_dropped_3b() {
         assert_eq!(is_delivered, is_created, "{case}: a new peer must receive the message that created it");
         assert!(!was_locked.load(Ordering::Relaxed), "{case}: release the region map before the message is delivered");
     }
+}
+
+#[test]
+fn a_vote_is_kept_between_a_splits_write_and_its_event_3b() {
+    // The split has written the new region's records, and the region map still has the parent.
+    let store = Fixture::new();
+    store.router.meta().lock().put(Arc::new(Region { id: 9, start_key: "a".into(), ..region(&[1, 2, 3]) }));
+    store.write_kv(|batch| put_first_state(batch, &region(&[11, 12, 13])));
+    let vote = RaftMessage { start_key: "c".into(), end_key: "t".into(), ..envelope(MsgRequestVote, 12, 11, 5) };
+    assert_eq!(on_raft_message(vote, &store.router, &store.context).unwrap(), None, "no tombstone can respond");
+    assert!(!store.router.has_peer(REGION), "the split creates this peer");
+    let is_kept = store.router.meta().lock().take_early_vote(REGION).is_some();
+    assert!(is_kept, "a vote request that overlaps a region must be buffered, also if its region has a record");
 }
 
 #[test]

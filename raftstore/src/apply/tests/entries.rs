@@ -1,6 +1,7 @@
 //! Applying writes and log compactions, and starting a snapshot.
 
 use proto::{
+    eraftpb::Entry,
     metapb::Region,
     raft_cmdpb::{AdminCmdType, AdminRequest, CompactLogRequest},
     raft_serverpb::{PeerState, RaftApplyState, RaftTruncatedState},
@@ -9,19 +10,47 @@ use storage::{Cf, CompareAndSwap, Reader, engine::mem::MemFault};
 
 use super::{Applier, TERM, task};
 use crate::{
-    Error, Result, Write,
-    apply::Outcome,
+    Error, Refusal, Result, Write,
+    apply::{Outcome, execute::check_command},
     batch::Mail,
+    entry,
     event::EventKind,
-    fixture::{REGION, epoch, keys_in, no_op, put, raw_put, region},
+    fixture::{REGION, epoch, keys_in, no_op, outcome, put, raw_put, region, split},
     keys,
-    message::{ApplyWork, PeerMessage, SnapshotRequest, Task, Waiting},
+    message::{ApplyWork, PeerMessage, Proposal, SnapshotRequest, Task, Waiting},
     records::{applied_index, put_region, read},
     snapshot::Ticket,
 };
 
 fn put_if_absent(key: &'static str) -> Write {
     Write::CompareAndSwap(CompareAndSwap { cf: Cf::Raw, key: key.into(), value: "new".into(), previous: None, now: 0 })
+}
+
+#[test]
+fn a_committed_command_is_checked_against_the_applied_region_2b() {
+    let current = region(&[11, 12, 13]);
+    let mut applier = Applier::of(&current);
+    let mut loaded = applier.worker.take_region(REGION).unwrap().unwrap();
+    let sibling = Region { id: 20, ..current.clone() };
+    loaded.split_off = vec![sibling.clone().into()];
+    let at = |conf_ver, version| Region { region_epoch: epoch(conf_ver, version), ..current.clone() };
+    let write = |region, key| applier.write(6, &region, raw_put(key)).0;
+    let admin = |region| applier.admin(6, &region, split(&[("g", 30)])).0;
+    for (case, entry, expected) in [
+        ("a valid write", write(at(5, 5), "d"), "Ok"),
+        ("a write from before a conf change", write(at(4, 5), "d"), "Ok"),
+        ("a write from before a split", write(at(5, 4), "d"), "EpochNotMatch"),
+        ("a write outside the region", write(at(5, 5), "z"), "KeyNotInRegion"),
+        ("a write from before a split, which is now outside the region", write(at(5, 4), "z"), "EpochNotMatch"),
+        ("a valid admin command", admin(at(5, 5)), "Ok"),
+        ("an admin command from before a conf change", admin(at(4, 5)), "EpochNotMatch"),
+    ] {
+        let result = check_command(&loaded, &entry::decode(&entry).unwrap());
+        assert_eq!(outcome(&result), expected, "wrong result for {case}");
+        if let Err(Refusal::EpochNotMatch { current: told }) = result {
+            assert_eq!(told, [current.clone(), sibling.clone()], "wrong regions in the error for {case}");
+        }
+    }
 }
 
 #[test]
@@ -110,6 +139,13 @@ fn nothing_is_applied_after_an_entry_that_reads_corrupted_data_2b() {
     for index in 7..=9 {
         assert!(!responses.contains(&format!("{index}: Ok")), "entry {index} was acknowledged, but not applied");
     }
+
+    let mut applier = Applier::of(&region(&[11, 12, 13]));
+    let entries = vec![Entry { data: vec![0xff].into(), ..no_op(6, TERM) }, no_op(7, TERM)];
+    let mut proposals = [6, 7].map(|index| Proposal { index, term: TERM, waiting: Waiting::Nobody }).into();
+    let mut loaded = applier.worker.take_region(REGION).unwrap().unwrap();
+    applier.worker.apply_entries(&mut loaded, entries, &mut proposals).expect_err("entry 6 does not decode");
+    assert_eq!(proposals.len(), 2, "after an error, the proposals of all unapplied entries must stay in `proposals`");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tests of the apply worker alone: tasks go in, and the engine, the responses and the reports are checked.
 
 mod entries;
+mod flush;
 #[cfg(not(core_only))]
 mod last_copies;
 mod regions;

@@ -125,7 +125,7 @@ pub(crate) fn on_corruption<E: Engine>(peer: &mut Peer<E>, peer_id: u64, reason:
     peer.context.metrics.replicas_damaged.inc();
     peer.context.meta.lock().put_damaged(peer.region.id);
     peer.node.set_priority(LOW_PRIORITY);
-    peer.splits.refuse(&peer.not_leader());
+    peer.refuse_splits(&peer.not_leader());
     peer.continue_drain();
 }
 

@@ -8,6 +8,8 @@ mod conf_change;
 pub(crate) mod log_gc;
 pub(super) mod quorum_probe;
 pub(crate) mod split;
+pub(super) mod split_ids;
+mod split_wait;
 mod transfer;
 
 use prost::Message;

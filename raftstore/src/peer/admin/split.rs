@@ -1,27 +1,20 @@
 //! A peer's part in a split, from the size check to the new peers.
 //!
 //! 1. A background scan finds that the region is too large, or the leader receives a split request.
-//! 2. The leader requests ids from the scheduler, and keeps serving. The ids must exceed all that this store knew at
-//!    that time. Otherwise the scheduler has lost state, for example by a restore from a backup, and is reusing ids.
-//! 3. The leader proposes the split, unless the epoch has changed since it requested the ids.
+//! 2. The leader requests ids from the scheduler, and keeps serving (`split_ids.rs`).
+//! 3. When they arrive, it proposes the split if that is still safe (`split_wait.rs`).
 //! 4. The apply worker writes the states of all parts in one synced batch. On the event (see `events.rs`), each peer
 //!    shrinks its region and creates the peers of the other parts. The leader makes them start elections at once, and
 //!    reports all parts to the scheduler together, so that every key has a region.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use bytes::Bytes;
-use proto::{
-    metapb::Region,
-    raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, SplitRequest},
-    raft_serverpb::PeerState,
-};
-use slog::error;
+use proto::{metapb::Region, raft_cmdpb::BatchSplitRequest, raft_serverpb::PeerState};
 use storage::Engine;
 
+use super::{split_ids::IdRequests, split_wait::WaitEvent};
 use crate::{
     command::AdminCallback,
-    env::SplitIds,
     epoch::EpochRule,
     error::Result,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
@@ -33,33 +26,11 @@ use crate::{
     split::{CutPolicy, RegionSize, check_split_keys},
 };
 
-/// A request to the scheduler for the ids of a split.
-pub struct SplitQuestion {
-    /// The peer's sequence number of this request.
-    pub number: u64,
-    /// The region at the time of the request.
-    pub region: Region,
-    /// How many new regions there will be.
-    pub new_regions: u32,
-}
-
-/// A split that waits for its ids.
-struct PendingSplit {
-    sequence: u64,
-    region: Arc<Region>,
-    request: BatchSplitRequest,
-    waiting: Waiting,
-    deadline: u64,
-    /// The largest id that the store knew at the time of the request.
-    known_id: u64,
-}
-
 /// A peer's split state.
 #[derive(Default)]
 pub(crate) struct Splits {
     pub(crate) size: RegionSize,
-    pending: Option<PendingSplit>,
-    last_sequence: u64,
+    pub(super) ids: IdRequests,
     /// The callback of a request to split in the middle, which waits for the scan.
     halving: Option<AdminCallback>,
     /// All parts of the last split of this region that the peer has seen applied.
@@ -67,48 +38,46 @@ pub(crate) struct Splits {
 }
 
 impl Splits {
+    /// Whether a requested split is not yet proposed.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.ids.is_waiting() || self.halving.is_some()
+    }
+}
+
+impl<E: Engine> Peer<E> {
     /// Handles an event; see [`Peer::on_event`]. Splits that can no longer be proposed fail with `not_leader`.
-    pub(crate) fn on_event(&mut self, event: &RegionEvent, not_leader: &Refusal) {
+    pub(crate) fn update_splits(&mut self, event: &RegionEvent, not_leader: &Refusal) {
         if let EventKind::Changed(change) = &event.kind
             && let Some(parts) = change.successors()
         {
-            self.size.reset();
-            self.last_parts = parts.to_vec();
-            if let Some(callback) = self.halving.take() {
+            self.splits.size.reset();
+            self.splits.last_parts = parts.to_vec();
+            if let Some(callback) = self.splits.halving.take() {
                 callback(Err(Refusal::EpochNotMatch { current: owned(parts) }));
             }
         }
         match &event.kind {
             EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) => {
-                self.refuse(not_leader);
-                self.size.reset();
-                self.last_parts.clear();
+                self.refuse_splits(not_leader);
+                self.splits.size.reset();
+                self.splits.last_parts.clear();
             }
-            EventKind::SteppedDown => self.refuse(not_leader),
+            EventKind::SteppedDown => self.refuse_splits(not_leader),
             _ => {}
         }
     }
 
     /// Fails the splits that are not yet proposed.
-    pub(crate) fn refuse(&mut self, refusal: &Refusal) {
-        if let Some(pending) = self.pending.take() {
-            pending.waiting.refuse(refusal.clone());
-        }
-        if let Some(callback) = self.halving.take() {
+    pub(crate) fn refuse_splits(&mut self, refusal: &Refusal) {
+        self.on_wait_event(WaitEvent::Cancelled(refusal.clone()));
+        if let Some(callback) = self.splits.halving.take() {
             callback(Err(refusal.clone()));
         }
     }
 
-    /// Whether a requested split is not yet proposed.
-    pub(crate) fn is_pending(&self) -> bool {
-        self.pending.is_some() || self.halving.is_some()
-    }
-}
-
-impl<E: Engine> Peer<E> {
     /// Whether a split waits for its ids, or a change of the version is proposed and not yet applied.
     pub fn is_splitting(&self) -> bool {
-        self.splits.pending.is_some() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
+        self.splits.ids.is_waiting() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
     }
 
     /// The region's approximate bytes and keys. As in TiKV's heartbeats, zero bytes mean that the size is unknown, and
@@ -135,11 +104,7 @@ impl<E: Engine> Peer<E> {
 
     pub(crate) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
         self.splits.size.on_check_tick();
-        let now = self.ticks.now();
-        if let Some(late) = self.splits.pending.take_if(|pending| pending.deadline <= now) {
-            let reason = "timed out waiting for the scheduler to allocate ids for the split";
-            late.waiting.refuse(Refusal::ServerIsBusy { reason: reason.to_owned() });
-        }
+        self.on_wait_event(WaitEvent::Tick);
         self.check_size(effects);
     }
 
@@ -241,66 +206,6 @@ impl<E: Engine> Peer<E> {
             Ok(keys) => self.request_ids(keys, waiting, effects),
             Err(refusal) => waiting.refuse(refusal),
         }
-    }
-
-    fn request_ids(&mut self, keys: Vec<Bytes>, waiting: Waiting, effects: &mut Effects<E>) {
-        let requests: Vec<_> =
-            keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
-        self.splits.last_sequence += 1;
-        let (sequence, new_regions) = (self.splits.last_sequence, requests.len() as u32);
-        effects.questions.push(SplitQuestion { number: sequence, region: (*self.region).clone(), new_regions });
-        let request =
-            BatchSplitRequest { requests, right_derive: self.context.config.right_derive, ..Default::default() };
-        let deadline = self.ticks.now() + self.context.config.split_wait_ticks;
-        let (region, known_id) = (self.region.clone(), self.context.meta.lock().largest_id());
-        self.splits.pending = Some(PendingSplit { sequence, region, request, waiting, deadline, known_id });
-    }
-
-    /// Rejects ids that this store knows to be in use. The scheduler learns the other stores' ids before it allocates
-    /// any.
-    pub(crate) fn check_allocated_ids(&self, sequence: u64, ids: SplitIds) -> SplitIds {
-        let ids = ids?;
-        let Some(pending) = self.splits.pending.as_ref().filter(|pending| pending.sequence == sequence) else {
-            return Ok(ids);
-        };
-        let each = || ids.iter().flat_map(|ids| ids.new_peer_ids.iter().chain([&ids.new_region_id]).copied());
-        if let Some(used) = each().find(|id| *id <= pending.known_id) {
-            error!(self.logger, "the scheduler allocated an id twice; was it restored from an old backup?";
-                "id" => used, "largest_known_id" => pending.known_id);
-            return Err(format!("allocated id {used}, but ids up to {} are in use", pending.known_id));
-        }
-        let mut meta = self.context.meta.lock();
-        each().for_each(|id| meta.note_id(id));
-        drop(meta);
-        Ok(ids)
-    }
-
-    /// Handles the scheduler's response to the request with the number `sequence`.
-    pub(crate) fn on_split_ids(&mut self, sequence: u64, ids: SplitIds) {
-        // lab:begin 3B split::on_split_ids  hint="a late response changes nothing; otherwise the waiting split is proposed with these ids, or fails if the ids are unusable, the peer is deposed or the epoch has changed"
-        let Some(pending) = self.splits.pending.take_if(|pending| pending.sequence == sequence) else { return };
-        let PendingSplit { region, mut request, waiting, .. } = pending;
-        let ids = match ids {
-            Ok(ids) if ids.len() == request.requests.len() => ids,
-            Ok(ids) => {
-                let (given, wanted) = (ids.len(), request.requests.len());
-                return waiting.refuse(self.admin_refused(format!("got ids for {given} of {wanted} new regions")));
-            }
-            Err(reason) => return waiting.refuse(Refusal::ServerIsBusy { reason: format!("scheduler: {reason}") }),
-        };
-        if !self.is_leader() {
-            return waiting.refuse(self.not_leader());
-        }
-        if region.region_epoch != self.region.region_epoch {
-            return waiting.refuse(Refusal::EpochNotMatch { current: self.current_regions() });
-        }
-        for (new, ids) in request.requests.iter_mut().zip(ids) {
-            new.new_region_id = ids.new_region_id;
-            new.new_peer_ids = ids.new_peer_ids;
-        }
-        let cmd_type = AdminCmdType::BatchSplit as i32;
-        self.propose_admin(AdminRequest { cmd_type, splits: Some(request), ..Default::default() }, waiting);
-        // lab:end
     }
 
     /// Skips the parts whose uninitialised peer was destroyed after the split was applied. The caller holds the lock of

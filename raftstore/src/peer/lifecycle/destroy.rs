@@ -216,7 +216,7 @@ impl<E: Engine> Peer<E> {
         let gone = Refusal::RegionNotFound { region_id: self.region.id };
         self.proposals.fail_all(self.region.id, &self.context.metrics);
         self.reads.refuse(&gone);
-        self.splits.refuse(&gone);
+        self.refuse_splits(&gone);
     }
 
     /// Rejects or drops a message that reaches a stopped peer.

@@ -4,7 +4,10 @@ mod membership;
 #[cfg(not(core_only))]
 mod memory;
 mod proposals;
+mod reads;
 mod ready;
+mod restart;
+mod split_wait;
 mod splits;
 
 use proto::{

@@ -9,7 +9,8 @@ use raft_core::{Role, Storage};
 
 use super::{acknowledge, follower, leader, report_applied, settle};
 use crate::{
-    Refusal, entry,
+    Refusal,
+    entry::{self, ProposedWrite},
     epoch::EpochRule,
     fixture::{Fixture, Responses, message, no_op, raw_put, split},
     message::{Proposal, Waiting},
@@ -29,10 +30,13 @@ fn a_write_is_one_entry_and_one_proposal_2b() {
     (peer.leadership.role, peer.leadership.leader_id, peer.leadership.term) = (Role::Leader, 11, 6);
 
     peer.propose(raw_put("d").into(), vec![responses.callback(1), responses.callback(2)]);
-    peer.propose(raw_put("e").into(), vec![responses.callback(3)]);
-    let put = |index, key| Entry { data: entry::encode_write(&peer.region, raw_put(key)), ..no_op(index, 6) };
-    let expected = [no_op(6, 6), put(7, "d"), put(8, "e")];
-    assert_eq!(peer.node.ready().entries, expected, "each write must be one entry with an empty context");
+    let mut with_id = ProposedWrite::from(raw_put("e"));
+    with_id.ids.push(Some(Default::default()), 1);
+    peer.propose(with_id.clone(), vec![responses.callback(3)]);
+    let put = |index, write| Entry { data: entry::encode_proposed_write(&peer.region, write), ..no_op(index, 6) };
+    let expected = [no_op(6, 6), put(7, raw_put("d").into()), put(8, with_id)];
+    let wanted = "each write must be one entry, with an empty context and the data of encode_proposed_write";
+    assert_eq!(peer.node.ready().entries, expected, "{wanted}");
     assert_eq!(Vec::from_iter(peer.proposed()), [(7, 6), (8, 6)], "wrong proposals, as (index, term)");
     peer.proposals.proposed.pop_front().unwrap().waiting.refuse(Refusal::StaleCommand);
     assert_eq!(responses.take(), ["1: StaleCommand", "2: StaleCommand"], "the callbacks must wait in their proposal");

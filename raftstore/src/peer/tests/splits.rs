@@ -1,79 +1,18 @@
-//! A peer's part in a split: proposing it, starting the new peers, and being initialised by it.
+//! A peer's part in an applied split: starting the new peers, and being initialised by it.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, mpsc},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use prost::Message;
-use proto::{metapb::Region, pdpb::SplitId, raft_cmdpb::RaftCmdRequest};
+use proto::metapb::Region;
 use raft_core::Role;
 
 use super::{Effects, Peer, follower, leader, settle};
 use crate::{
-    Refusal,
-    env::SplitIds,
     event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
-    fixture::{Fixture, REGION, Responses, epoch, region, split},
+    fixture::{Fixture, REGION, region, split},
     peer::snapshot::Origin,
     records::put_first_state,
     split::parts_of,
 };
-
-/// A leader that has asked for the ids of one new region, and the number of its request.
-fn waiting_leader(responses: &Responses) -> (Peer, u64) {
-    let (mut peer, mut effects) = (leader(&Fixture::new()), Effects::default());
-    peer.on_split_request(split(&[("g", 0)]).splits.unwrap(), responses.callback(1), &mut effects);
-    let sequence = effects.questions.pop().expect("the leader must accept the split key and ask for ids").number;
-    (peer, sequence)
-}
-
-/// The error of a split whose ids arrive after the region's version has increased by `increase`.
-#[allow(clippy::disallowed_methods, reason = "the test bounds its messages")]
-fn split_error(mut peer: Peer, ids: SplitIds, increase: u64) -> Refusal {
-    let ((sender, response), mut effects) = (mpsc::channel(), Effects::default());
-    let callback = Box::new(move |result| drop(sender.send(result)));
-    peer.on_split_request(split(&[("g", 0)]).splits.unwrap(), callback, &mut effects);
-    Arc::make_mut(&mut peer.region).region_epoch = epoch(5, 5 + increase);
-    peer.on_split_ids(effects.questions[0].number, ids);
-    response.try_recv().expect("S-CB-ONCE: a split that fails must get a response").unwrap_err()
-}
-
-#[test]
-fn a_split_is_proposed_only_with_usable_ids_and_an_unchanged_epoch_3b() {
-    let ids = |count| Ok(vec![SplitId { new_region_id: 20, new_peer_ids: vec![21, 22, 23] }; count]);
-    let responses = Responses::default();
-    for (case, ids, current, expected) in [
-        ("the scheduler returns an error", Err("unavailable".to_owned()), epoch(5, 5), "1: ServerIsBusy"),
-        ("there are too few ids", ids(0), epoch(5, 5), "1: AdminRefused"),
-        ("there are too many ids", ids(2), epoch(5, 5), "1: AdminRefused"),
-        ("conf_ver has changed", ids(1), epoch(6, 5), "1: EpochNotMatch"),
-        ("version has changed", ids(1), epoch(5, 6), "1: EpochNotMatch"),
-    ] {
-        let (mut peer, sequence) = waiting_leader(&responses);
-        Arc::make_mut(&mut peer.region).region_epoch = current;
-        peer.on_split_ids(sequence, ids);
-        assert_eq!(responses.take(), [expected], "wrong response if {case}");
-        assert!(!peer.is_splitting(), "the split must be neither proposed nor kept if {case}");
-    }
-    let error = split_error(leader(&Fixture::new()), Err("no quorum".to_owned()), 0);
-    assert!(format!("{error:?}").contains("no quorum"), "{error:?} must include the scheduler's error, `no quorum`");
-    let error = split_error(follower(&Fixture::new()), ids(1), 0);
-    assert!(matches!(error, Refusal::NotLeader { .. }), "expected NotLeader from a follower, got {error:?}");
-    let error = split_error(leader(&Fixture::new()), ids(1), 1);
-    let expected = [Region { region_epoch: epoch(5, 6), ..region(&[11, 12, 13]) }];
-    let has_current = matches!(&error, Refusal::EpochNotMatch { current } if *current == expected);
-    assert!(has_current, "expected EpochNotMatch with {expected:?}, got {error:?}");
-
-    let (mut peer, sequence) = waiting_leader(&responses);
-    peer.on_split_ids(sequence - 1, ids(1));
-    assert!(peer.is_splitting() && peer.proposed().count() == 0, "the ids for an earlier request must change nothing");
-    peer.on_split_ids(sequence, ids(1));
-    assert_eq!(peer.proposed().count(), 1, "the split must be proposed when its own ids arrive");
-    let entry = peer.node.raft.log_entries(7, 8, u64::MAX).unwrap().remove(0);
-    let proposed = RaftCmdRequest::decode(entry.data).unwrap().admin_request;
-    assert_eq!(proposed, Some(split(&[("g", 20)])), "the entry must have the request with its ids");
-}
 
 #[test]
 fn new_regions_start_elections_only_on_the_store_of_the_parents_leader_3b() {

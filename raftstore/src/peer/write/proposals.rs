@@ -24,7 +24,7 @@ pub(crate) struct Proposals {
     pub(crate) writes: Vec<QueuedWrite>,
     /// The size of `writes` in bytes.
     pub(crate) write_bytes: usize,
-    /// Proposals that are neither committed nor known to be lost, ordered by term and then by index.
+    /// Proposals that are neither committed nor known to be lost, oldest first.
     pub(crate) proposed: VecDeque<Proposal>,
     /// The proposals that will change the region's epoch.
     pub(crate) changes: ChangesInFlight,
