@@ -42,6 +42,7 @@
 // | `deferral.rs` | Lets the application pace lagging followers |
 // | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
 // | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
+// | `snapshot_request.rs` | Lets a follower request a snapshot |
 // | `priority.rs` | Election priorities |
 // | `read_index.rs` | ReadIndex: linearizable reads without log entries |
 // | `progress/` | Replication progress and flow control for each follower |
@@ -79,6 +80,7 @@ pub mod ready;
 mod replication;
 mod rng;
 mod snapshot;
+mod snapshot_request;
 mod status;
 mod step;
 mod storage;
