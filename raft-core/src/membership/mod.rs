@@ -48,13 +48,16 @@ pub use configuration::Configuration;
 pub use parse::{Change, decode, is_conf_change};
 
 use bytes::Bytes;
-use eraftpb::{ConfChangeV2, ConfState, Entry};
+use eraftpb::{ConfChangeV2, ConfState};
 use slog::{debug, info};
 
 use crate::invariant::invariant;
 use crate::raft::Raft;
 use crate::{Error, Result, Storage};
 use changer::Kind;
+
+#[allow(unused_imports, reason = "solutions from earlier handouts may use it")]
+use eraftpb::Entry;
 
 /// How many bytes of the log are read at once when it is scanned for conf changes.
 const PAGE: u64 = 64 << 10;
@@ -166,15 +169,12 @@ impl<S: Storage> Raft<S> {
     /// Proposes to leave a joint configuration with auto-leave, once it is applied. During a transfer, this is left to
     /// the next leader.
     pub(crate) fn maybe_leave_joint(&mut self) {
-        let due = self.is_leader() && self.tracker.configuration().auto_leave;
-        if !due || self.is_conf_change_pending() || self.transfer_target().is_some() {
-            return;
+        // The proposal is rejected unless this node leads, and neither a change nor a transfer is pending.
+        if self.tracker.configuration().auto_leave
+            && let Ok((index, _)) = self.propose_conf_change(Bytes::new(), Change::V2(ConfChangeV2::default()))
+        {
+            debug!(self.logger, "leaving the joint configuration"; "index" => index);
         }
-        let (entry_type, data) = Change::V2(ConfChangeV2::default()).encode();
-        let entry = Entry { entry_type: entry_type as i32, data, ..Entry::default() };
-        let (index, _) = self.append_entry(entry);
-        self.pending_conf_index = index;
-        debug!(self.logger, "leaving the joint configuration"; "index" => index);
     }
 
     /// True if a committed change waits to be applied, or if the log cannot be read to find out.
