@@ -6,7 +6,7 @@
 //! - A node's election timer is paused while it syncs. It ignores pre-votes until its last vote is durable, and
 //!   otherwise responds to them without waiting for its disk.
 //! - A candidate repeats its requests in the same term until a quorum has responded. Only then can it time out.
-//! - Of two rivals, the one of lower [`Rank`] yields. Random timeouts cannot separate them if messages take longer.
+//! - Of two rivals, the one of lower rank yields. Random timeouts cannot separate them if messages take longer.
 //! - Check-quorum, a transfer, and a voter's wait for the winner last at least twice the measured [`Latency`].
 //!
 //! Owner: [`RawNode`], after [`RawNode::enable_adaptive_timeouts`]. Invariants: the pacer only delays timers, and drops
@@ -26,12 +26,12 @@ const MAX_LATENCY: usize = 16;
 /// A latency is kept for this many times its own length, because slowness is often intermittent.
 const RETENTION: usize = 4;
 
-/// Orders rivals by last term, last index, priority and id. A node can always vote for a rival of higher rank.
-type Rank = (u64, u64, i64, Reverse<u64>);
-
+/// Ranks rivals by log, priority and id. A node can always vote for a rival of higher rank.
 fn is_outranked<S: Storage>(raft: &Raft<S>, request: &Message) -> bool {
-    let own: Rank = (raft.log.last_term(), raft.last_index(), raft.config.priority, Reverse(raft.id));
-    own < (request.log_term, request.index, request.priority, Reverse(request.from))
+    if request.index == raft.last_index() && request.log_term == raft.log.last_term() {
+        return (raft.config.priority, Reverse(raft.id)) < (request.priority, Reverse(request.from));
+    }
+    raft.log.is_up_to_date(request.index, request.log_term)
 }
 
 /// The longest recent time that a quorum took to respond to a request that needs a sync.
