@@ -21,6 +21,7 @@ mod quota;
 mod response_limit;
 mod scan;
 pub mod value;
+#[cfg(not(core_only))]
 mod variants;
 
 use std::sync::Arc;
