@@ -13,9 +13,6 @@ use crate::progress::ProgressState;
 use crate::raft::{Raft, Role};
 use crate::{Error, Storage};
 
-#[allow(unused_imports, reason = "solutions from earlier handouts may use it")]
-use crate::Result;
-
 impl<S: Storage> Raft<S> {
     /// Sends a snapshot to a follower that needs compacted entries or has requested one. Returns false if nothing was
     /// sent; the follower's next heartbeat response then causes a retry.

@@ -56,9 +56,6 @@ use crate::raft::Raft;
 use crate::{Error, Result, Storage};
 use changer::Kind;
 
-#[allow(unused_imports, reason = "solutions from earlier handouts may use it")]
-use eraftpb::Entry;
-
 /// How many bytes of the log are read at once when it is scanned for conf changes.
 const PAGE: u64 = 64 << 10;
 
