@@ -107,7 +107,7 @@ test_guided() {
   grade "a compile error" 'rejected("misspelt\\(\\);")'
   cp tests/released/0ee7bfd4/submission.tar.xz "$submission"
   grade "a handout of an excluded edition" '.output | contains("must set EDITION=2")'
-  set_up PROJECTS=2aa EDITION=2-partial
+  set_up PROJECTS=2aa
   cp tests/released/0ee7bfd4/submission.tar.xz "$submission"
   grade "a handout of edition 2" 'full and (.output | contains("edition 2 (partial handout)"))'
   check_compiled_only raft_core

@@ -100,7 +100,7 @@ for (number, row) in std::mem::take(table) {
             row.waiting.refuse(Refusal::EpochNotMatch { current: self.current_regions() });
         }
         Some(Ok(ids)) if ids.len() == row.keys.len() => self.propose_admin(self.split_command(row.keys, ids), row.waiting),
-        Some(Ok(_)) => row.waiting.refuse(self.admin_refused("wrong number of ids")),
+        Some(Ok(_)) => row.waiting.refuse(self.admin_refused("wrong number of ids".to_owned())),
         None if now - row.since >= self.context.config.split_wait_ticks => {
             row.waiting.refuse(Refusal::ServerIsBusy { reason: "no ids".to_owned() });
         }

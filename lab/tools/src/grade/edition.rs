@@ -30,6 +30,9 @@ pub const FIRST_EDITION: &str = "aacd2bc29992989224456d61dcbc50dce78aed16";
 /// The last commit of edition 2. It also grades the stamped handouts of earlier commits.
 pub const SECOND_EDITION: &str = "0ee7bfd41266c910c303e3c7a944594faed0761c";
 
+/// The choice of an autograder without `EDITION`: every edition whose handouts have a stamp.
+pub const STAMPED: &str = "stamped";
+
 /// A version of the given code. Without the extensions, the types of a partial handout have fewer fields and variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
@@ -126,7 +129,8 @@ impl Editions {
         let mut own_commit = None;
         if let Some(choice) = choice {
             let (name, commit) = choice.split_once(':').map_or((choice, None), |(name, commit)| (name, Some(commit)));
-            accepted.retain(|it| it.is_named(name) && (commit.is_none() || it.is_earlier()));
+            let is_named = |it: &Edition| it.is_named(name) || choice == STAMPED && *it != Edition::First;
+            accepted.retain(|it| is_named(it) && (commit.is_none() || it.is_earlier()));
             if accepted.is_empty() {
                 return Err(invalid(
                     "expected 3, 3-full or 3-partial; or 1, 2, 2-full or 2-partial, each with an optional :COMMIT",
@@ -142,7 +146,7 @@ impl Editions {
         if accepted.is_empty() {
             return Err(invalid("a handout cannot generate a partial one; grade in the instructor's repository"));
         }
-        let (repository, is_chosen) = (repository.to_owned(), choice.is_some());
+        let (repository, is_chosen) = (repository.to_owned(), choice.is_some_and(|it| it != STAMPED));
         Ok(Self { repository, own_commit, accepted, is_chosen, loaded: Default::default() })
     }
 

@@ -58,6 +58,8 @@ fn the_instructors_edition_overrides_the_stamp() {
         (None, 2, None, Edition::SecondFull),
         (None, 2, Some("2ac"), Edition::SecondPartial),
         (None, 4, None, Edition::Full),
+        (Some("stamped"), 2, Some("2ac"), Edition::SecondPartial),
+        (Some("stamped"), 3, None, Edition::Full),
         (Some("3"), 2, Some("2ac"), Edition::Partial),
         (Some("3-full"), 3, Some("2ac"), Edition::Full),
         (Some("3-partial"), 3, None, Edition::Partial),
@@ -145,6 +147,7 @@ fn a_submission_cannot_bypass_the_instructors_changes_unnoticed() {
     for (choice, edition) in earlier {
         assert!(warnings(None, edition, &theirs).unwrap()[0].contains(&format!("or EDITION={choice} or")));
         assert!(warnings(Some(choice), edition, &theirs).unwrap().is_empty());
+        assert_eq!(warnings(Some("stamped"), edition, &theirs).unwrap().len(), 1);
     }
     assert!(warnings(None, Edition::Full, &theirs).unwrap().is_empty());
     let added = theirs.projects[0].tests.remove(0).name;

@@ -16,7 +16,11 @@ use super::VISIBLE;
 use crate::{
     design::language::Language,
     error::{Error, Result, at},
-    grade::{desk::Selection, edition::Editions, program},
+    grade::{
+        desk::Selection,
+        edition::{Editions, SECOND_EDITION, STAMPED},
+        program,
+    },
     labs::{Labs, Project},
     stamp, subset,
     test_project::settings,
@@ -29,19 +33,22 @@ const PUBLIC_SEEDS: u64 = 50;
 
 /// Writes the bundle into `out`, which must be new or empty.
 pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) -> Result<()> {
-    // Each edition needs a build of its own, so an earlier one is accepted only on request.
-    let current = stamp::EDITION.to_string();
-    let choice = selection.edition.as_deref().unwrap_or(&current);
-    let (labs, editions) = (Labs::load()?, Editions::new(tree::root(), Some(choice))?);
+    let labs = Labs::load()?;
     let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
     let projects = ids.map(|id| labs.any_project(id)).collect::<Result<Vec<_>>>()?;
-    // The design track is always graded in this tree.
-    let commit = editions.commit(editions.accepted()[0]).filter(|_| projects.iter().any(|it| !it.is_design()));
-    // The bundle has neither branches nor tags, so it names a commit by its hash.
-    let edition = match commit {
-        Some(commit) => format!("{}:{commit}", choice.split_once(':').map_or(choice, |(name, _)| name)),
-        None if editions.accepted()[0].is_earlier() => current.clone(),
-        None => choice.to_owned(),
+    // Each edition needs a build of its own, so edition 1 is accepted only on request.
+    let has_history = tree::git(tree::root(), &["cat-file", "-e", SECOND_EDITION])?.is_some();
+    let current = stamp::EDITION.to_string();
+    let choice = selection.edition.as_deref().unwrap_or(if has_history { STAMPED } else { &current });
+    let editions = Editions::new(tree::root(), Some(choice))?;
+    let commit = editions.accepted().iter().find_map(|edition| editions.commit(*edition));
+    let is_guided = projects.iter().any(|it| !it.is_design());
+    let (edition, commit) = match commit {
+        // The design track is always graded in this tree.
+        Some(_) if !is_guided => (current.clone(), None),
+        // The bundle has neither branches nor tags, so it names a commit by its hash.
+        Some(hash) if choice != STAMPED => (format!("{}:{hash}", choice.split(':').next().unwrap_or(choice)), commit),
+        _ => (choice.to_owned(), commit),
     };
     let settings = settings(selection, &projects, &edition, minutes, visibility)?;
     let mut files = vec![("settings.sh".to_owned(), settings.into_bytes(), 0o644)];
@@ -71,8 +78,9 @@ pub fn write(selection: &Selection, minutes: u32, visibility: &str, out: &Path) 
         Ok(seed) => format!("only the seed {seed}"),
         Err(_) => "the seeds that students run".to_owned(),
     };
-    if projects.iter().any(|it| !it.is_design()) {
-        println!("it accepts handouts of edition {choice}; if your class has another, set EDITION");
+    if is_guided {
+        let titles = Vec::from_iter(editions.accepted().iter().map(|it| editions.title(*it))).join(", ");
+        println!("it accepts these editions: {titles}; set EDITION to the one that your class has");
     }
     let (projects, language) = (selection.projects.join(", "), selection.language.as_deref().unwrap_or("rust"));
     println!("it grades {projects} in {language} with {seeds}, and needs a timeout of {minutes} minutes");
