@@ -2,6 +2,8 @@
 //!
 //! Owner: the running command. Reads do not see the collected changes, so a command decides about each key once.
 
+mod write_records;
+
 use bytes::Bytes;
 use prost::Message;
 
@@ -108,20 +110,6 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
         // lab:end
     }
 
-    /// Sets `overlapped_rollback` on the write record just collected for `key` at `ts`, which replaces another
-    /// transaction's rollback record.
-    pub fn keep_rollback(&mut self, key: &Key, ts: u64) {
-        let versioned = key.at(ts);
-        for change in &mut self.changes {
-            if let Modify::Put { cf: Cf::Write, key, value } = change
-                && *key == versioned
-            {
-                let write = Write::parse(value).expect("invariant: it was encoded a moment ago");
-                *value = Write { overlapped_rollback: true, ..write }.encode_to_vec().into();
-            }
-        }
-    }
-
     /// Returns the record of how this transaction ended on a key, with its timestamp. `None` if the transaction is
     /// undecided or unknown there.
     pub fn own_write(&self, key: &Key) -> Result<Option<(u64, Write)>> {
@@ -152,23 +140,6 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
         })?;
         Ok(newest)
         // lab:end
-    }
-
-    /// Returns the key's newest commit record after `ts`. Rollback records do not count.
-    pub fn committed_since(&self, key: &Key, ts: u64) -> Result<Option<(u64, Write)>> {
-        let mut newest = None;
-        self.visit_writes(key, u64::MAX, |commit_ts, write| {
-            if commit_ts > ts && write.kind() != WriteKind::Rollback {
-                newest = Some((commit_ts, write));
-            }
-            commit_ts > ts && newest.is_none()
-        })?;
-        Ok(newest)
-    }
-
-    /// Returns the write record at exactly `ts`, of any transaction.
-    pub fn write_at(&self, key: &Key, ts: u64) -> Result<Option<Write>> {
-        self.reader.get(Cf::Write, &key.at(ts))?.map(|stored| Write::parse(&stored)).transpose()
     }
 
     /// Returns the version that a reader at `ts` sees: its commit timestamp and its record. `None` if there is none, or

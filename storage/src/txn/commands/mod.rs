@@ -7,7 +7,8 @@
 //! | `scan.rs` | `Scan` | range reads, in either direction |
 //! | `prewrite.rs` | `Prewrite` | phase one: locks and values |
 //! | `commit.rs` | `Commit` | phase two: write records |
-//! | `rollback.rs` | `BatchRollback`, `Cleanup` | aborts a transaction |
+//! | `rollback.rs` | `BatchRollback` | aborts a transaction |
+//! | `cleanup.rs` | `Cleanup` | aborts it on one key, or reports its commit |
 //! | `check_txn_status.rs` | `CheckTxnStatus` | reads or decides a transaction's outcome at its primary |
 //! | `heart_beat.rs` | `TxnHeartBeat` | extends the TTL of the primary lock |
 //! | `pessimistic_lock.rs` | `PessimisticLock`, `PessimisticRollback` | locks keys before the prewrite |
@@ -15,6 +16,7 @@
 //! | `resolve_lock.rs` | `ResolveLock` | commits or rolls back remaining locks |
 
 mod check_txn_status;
+mod cleanup;
 mod commit;
 mod get;
 #[cfg(not(core_only))]
