@@ -1,4 +1,7 @@
 //! Whatever may be there is removed, and keys that come twice are rolled back twice.
+//!
+//! The scan keeps no cursor and merges no records. Its only state is the remaining range, for which it uses the bounds
+//! of the otherwise unused `self.locks`.
 
 // lab:begin 4C decide::roll_back  hint="a value is removed with its lock, also if there is none"
 let lock = txn.lock(key)?;
@@ -22,18 +25,31 @@ for user_key in &self.keys {
 Ok((BatchRollbackResponse::default(), txn.into_changes()))
 // lab:end
 
-// lab:begin 4C scan::pairs  hint="the quota is charged once for each pair"
-let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
-let mut pairs = Vec::new();
-while pairs.len() < self.limit as usize {
-    let Some(Row { key, found }) = scanner.next_row()? else { break };
-    let mut pair = KvPair { key: Bytes::copy_from_slice(key), ..Default::default() };
-    match found {
-        Ok((_, value)) => pair.value = Bytes::copy_from_slice(&value),
-        Err(lock) => pair.error = Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() })),
+// lab:begin 4C scanner::next_row  hint="a seek in each column family finds the next key, and a get reads it"
+use crate::mvcc::{Key, split_versioned};
+use crate::{Cf, Cursor, Error, txn::commands::read_key};
+let (lower, upper) = (&mut self.locks.lower, &mut self.locks.upper);
+loop {
+    let mut keys = Vec::new();
+    for cf in [Cf::Lock, Cf::Write] {
+        let mut cursor = self.reader.cursor(cf, Some(lower), upper.as_deref())?;
+        if self.reverse { cursor.seek_to_last() } else { cursor.seek_to_first() }
+        cursor.status()?;
+        if cursor.valid() {
+            keys.push(Key::from_encoded(if cf == Cf::Lock { cursor.key() } else { split_versioned(cursor.key())?.0 }));
+        }
     }
-    input.quota.take(pair.key.len() + pair.value.len() + pair.error.as_deref().map_or(0, size_of_error))?;
-    pairs.push(pair);
+    let next = if self.reverse { keys.into_iter().max() } else { keys.into_iter().min() };
+    let Some(key) = next else { return Ok(None) };
+    if self.reverse { *upper = Some(key.encoded().to_vec()) } else { *lower = key.end().to_vec() }
+    let user_key = key.to_user()?;
+    let found = match read_key(self.reader, self.view, &user_key) {
+        Ok(None) => continue,
+        Ok(Some((commit_ts, value))) => Ok((commit_ts, Cow::Owned(if self.key_only { vec![] } else { value.into() }))),
+        Err(Error::Key(error)) if error.locked.is_some() => Err(Box::new(error.locked.unwrap())),
+        Err(error) => return Err(error),
+    };
+    self.user_key = user_key.into();
+    return Ok(Some(Row { key: &self.user_key, found }));
 }
-Ok(pairs)
 // lab:end

@@ -10,6 +10,7 @@ mod histories_4b;
 mod txn_fixture;
 
 use bytes::Bytes;
+use histories_4b::Workload;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{CommitRequest, CommitResponse, GetRequest, GetResponse, KeyError, Mutation, Op, PrewriteRequest};
@@ -348,6 +349,10 @@ fn prewrite_pessimistic_4b() {
     }
     commits(&fixture, &["a"]);
     reads(&fixture, "a", &[(COMMIT, Some("new"))]);
+    fixture.locked("b", &Lock { kind: LockKind::Delete as i32, ..lock });
+    let mutations = vec![mutation(Op::Del, "b", "")];
+    let request = PrewriteRequest { mutations, ..pessimistic_prewrite(PessimisticAction::DoPessimisticCheck) };
+    assert_eq!(fixture.run(request).errors, [], "a retried pessimistic prewrite must succeed");
 }
 
 #[test]
@@ -418,8 +423,6 @@ fn prewrite_conflict_reason_4b() {
             "another transaction's {kind:?} record after start_ts must be a write conflict whose reason is Optimistic"
         );
     }
-    let reason = conflict_after(START, Write { overlapped_rollback: true, ..Write::new(WriteKind::Delete, 80) });
-    assert_eq!(reason, Some(Reason::Optimistic), "a record with overlapped_rollback has another start_ts");
 }
 
 #[test]
@@ -429,9 +432,10 @@ fn prewrite_commit_at_start_4b() {
         fixture.put_record("a", START, &Write { overlapped_rollback, ..Write::new(WriteKind::Delete, 80) });
         fixture.run(prewrite(vec![mutation(Op::Put, "a", "new")])).errors
     };
-    assert!(
-        errors_after(true).iter().any(|error| error.conflict.is_some()),
-        "a record at start_ts with overlapped_rollback is this transaction's rollback, so its prewrite must conflict"
+    assert_eq!(
+        errors_after(true).into_iter().find_map(|error| error.conflict).map(|conflict| conflict.reason()),
+        Some(Reason::Optimistic),
+        "a record at start_ts with overlapped_rollback is this transaction's rollback, but has another start_ts"
     );
     assert_eq!(errors_after(false), [], "a commit at exactly start_ts is in the snapshot, and is not a conflict");
 }
@@ -445,14 +449,10 @@ fn prewrite_retry_4b() {
     fixture.locked("a", &pushed);
     let errors = fixture.run(PrewriteRequest { lock_ttl: 2000, ..request }).errors;
     assert_eq!(errors, [], "a retried prewrite must succeed");
-    fixture.locked("b", &Lock { for_update_ts: FOR_UPDATE, ..lock(LockKind::Delete, START) });
-    let mutations = vec![mutation(Op::Del, "b", "")];
-    let request = PrewriteRequest { mutations, ..pessimistic_prewrite(PessimisticAction::DoPessimisticCheck) };
-    assert_eq!(fixture.run(request).errors, [], "a retried pessimistic prewrite must succeed");
     assert_eq!(
         fixture.lock_on("a"),
         Some(pushed),
-        "a retried prewrite must leave its lock unchanged, including a min_commit_ts that a reader has pushed"
+        "a retried prewrite must leave its lock unchanged, with every change that others have made to it"
     );
 }
 
@@ -472,6 +472,11 @@ fn commit_late_retry_4b() {
 }
 
 #[test]
+fn random_optimistic_4b() {
+    histories::seeds().for_each(|seed| histories_4b::check("random_optimistic_4b", Workload::Optimistic, seed));
+}
+
+#[test]
 fn random_histories_4b() {
-    histories::seeds().for_each(histories_4b::check);
+    histories::seeds().for_each(|seed| histories_4b::check("random_histories_4b", Workload::Mixed, seed));
 }

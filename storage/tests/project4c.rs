@@ -4,6 +4,8 @@
 mod histories;
 #[path = "support/histories_4c/mod.rs"]
 mod histories_4c;
+#[path = "project4c/scan_cost.rs"]
+mod scan_cost;
 #[path = "project4c/scans.rs"]
 mod scans;
 #[path = "support/txn_fixture.rs"]

@@ -8,7 +8,7 @@
 //! are covered too, and a lock on a key without versions is found.
 
 use super::key::AFTER_VERSIONS;
-use super::split_versioned;
+use super::{Key, Lock, View, split_versioned};
 use crate::{Cf, Cursor, Error, Reader, Result};
 
 /// The keys in the second window. The first has one.
@@ -16,10 +16,11 @@ const FIRST_REACH: u64 = 16;
 
 pub(super) struct LockCursor<'a, R: Reader + 'a> {
     reader: &'a R,
+    view: &'a View,
     reverse: bool,
     /// The part of the scan's range that may have further locks, unless `has_ended`.
-    lower: Vec<u8>,
-    upper: Option<Vec<u8>>,
+    pub(super) lower: Vec<u8>,
+    pub(super) upper: Option<Vec<u8>>,
     has_ended: bool,
     cursor: Option<R::Cursor<'a>>,
     /// The far bound of the latest cursor, if that had a window.
@@ -29,20 +30,44 @@ pub(super) struct LockCursor<'a, R: Reader + 'a> {
 }
 
 impl<'a, R: Reader> LockCursor<'a, R> {
-    pub(super) fn new(reader: &'a R, lower: &[u8], upper: Option<&[u8]>, reverse: bool) -> Self {
+    pub(super) fn new(reader: &'a R, view: &'a View, (lower, upper): (&[u8], Option<&[u8]>), reverse: bool) -> Self {
         let (lower, upper) = (lower.to_vec(), upper.map(<[u8]>::to_vec));
-        Self { reader, reverse, lower, upper, has_ended: false, cursor: None, window: None, reach: 0 }
+        Self { reader, view, reverse, lower, upper, has_ended: false, cursor: None, window: None, reach: 0 }
+    }
+
+    /// Returns the next encoded key that has a lock. It returns the same key until that is taken.
+    ///
+    /// The search may end after the encoded key `until`, so `None` only means that there is no lock up to and including
+    /// that key. Without `until`, it goes on to the end of the range.
+    #[inline]
+    pub(super) fn peek(&mut self, until: Option<&[u8]>) -> Result<Option<&[u8]>> {
+        self.search(until)?;
+        Ok(self.found().map(Cursor::key))
+    }
+
+    /// Moves past the key that [`peek`](Self::peek) has returned, if any, and returns its lock.
+    pub(super) fn take(&mut self) -> Result<Option<Lock>> {
+        let Some(found) = self.found() else { return Ok(None) };
+        let lock = Lock::parse(found.value())?;
+        if self.view.rejects_newer {
+            self.view.on_lock(&Key::from_encoded(found.key()).to_user()?, &lock)?;
+        }
+        self.cut(self.bound_after(found.key()));
+        if let Some(cursor) = &mut self.cursor {
+            if self.reverse { cursor.prev() } else { cursor.next() }
+        }
+        Ok(Some(lock))
     }
 
     /// The cursor at the lock that [`search`](Self::search) has found.
     #[inline]
-    pub(super) fn found(&self) -> Option<&R::Cursor<'a>> {
+    fn found(&self) -> Option<&R::Cursor<'a>> {
         self.cursor.as_ref().filter(|cursor| cursor.valid())
     }
 
     /// Searches for the next lock, at least up to and including the key `until`. With `None`, searches to the end.
     #[inline]
-    pub(super) fn search(&mut self, until: Option<&[u8]>) -> Result<()> {
+    fn search(&mut self, until: Option<&[u8]>) -> Result<()> {
         while !self.has_ended && self.found().is_none() {
             if let Some(cursor) = &self.cursor {
                 match (cursor.status(), self.window.clone()) {
@@ -59,14 +84,6 @@ impl<'a, R: Reader> LockCursor<'a, R> {
             }
         }
         Ok(())
-    }
-
-    /// Moves past the lock that was found, whose key is `key`.
-    pub(super) fn pass(&mut self, key: &[u8]) {
-        self.cut(self.bound_after(key));
-        if let Some(cursor) = &mut self.cursor {
-            if self.reverse { cursor.prev() } else { cursor.next() }
-        }
     }
 
     fn has_passed(&self, key: &[u8]) -> bool {

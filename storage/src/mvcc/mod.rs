@@ -23,6 +23,7 @@ mod records;
 mod scan_limit;
 mod scanner;
 mod transaction;
+mod version_cursor;
 mod view;
 
 #[cfg(not(without_compat))]

@@ -70,7 +70,7 @@ impl View {
             // `u64::MAX` does not apply.
             return Self { ts: u64::MAX - 1, ..self.clone() }.check_lock(user_key, lock);
         }
-        // lab:begin 4B view::check_lock was=view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear"
+        // lab:begin 4B view::check_lock was=view::look  hint="Blocked if the lock may still become a version at or before self.ts, and otherwise Clear; with the addition, Committed if the client knows that it has become one; with the addition, Clear wherever the reader may pass the lock"
         if self.ignores_locks
             || lock.start_ts > self.ts
             || matches!(lock.kind(), LockKind::Lock | LockKind::Pessimistic)

@@ -1,24 +1,40 @@
 //! Project 4B: snapshot reads.
 
 use proto::kvrpcpb::{Context, GetRequest, IsolationLevel};
+use storage::mvcc::LockCheck::{Blocked, Clear, Committed};
 use storage::mvcc::{Lock, LockCheck, LockKind, View, WriteKind};
 use storage::txn::commands::read_key;
 
 use super::txn_fixture::{Fixture, at_ms, locked, long};
 use super::{START, get, lock, reads};
 
+/// Checks a primary's lock of every kind. `result` is for the kinds that change the value.
+#[track_caller]
+fn checks_lock(view: &View, min_commit_ts: u64, result: LockCheck) {
+    for kind in [LockKind::Put, LockKind::Delete, LockKind::Lock, LockKind::Pessimistic] {
+        assert_eq!(
+            view.check_lock(b"a", &Lock { min_commit_ts, ttl: 1, ..lock(kind, START) }),
+            if matches!(kind, LockKind::Put | LockKind::Delete) { result } else { Clear },
+            "a primary's {kind:?} lock with start_ts {START} and min_commit_ts {min_commit_ts}, for {view:?}"
+        );
+    }
+}
+
 #[test]
 fn check_lock_4b() {
-    use LockCheck::{Blocked, Clear, Committed};
+    for (ts, result) in [(START - 1, Clear), (START, Blocked), (at_ms(9), Blocked)] {
+        checks_lock(&View::new(ts), 0, result);
+    }
+}
+
+#[test]
+fn check_lock_exceptions_4b() {
     let unknown = Context::default();
     let resolved = Context { resolved_locks: vec![START], ..Default::default() };
     let committed = Context { committed_locks: vec![START], ..Default::default() };
     let weak = Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() };
     // The reader's context and timestamp, the lock's min_commit_ts, and the result if the lock changes the value.
     let cases = [
-        (&unknown, START - 1, 0, Clear),
-        (&unknown, START, 0, Blocked),
-        (&unknown, at_ms(9), 0, Blocked),
         (&unknown, 200, 200, Blocked),
         (&unknown, 200, 201, Clear),
         (&unknown, u64::MAX, 0, Clear),
@@ -29,14 +45,7 @@ fn check_lock_4b() {
         (&weak, 200, 0, Clear),
     ];
     for (context, ts, min_commit_ts, result) in cases {
-        let view = View::of(context, ts);
-        for kind in [LockKind::Put, LockKind::Delete, LockKind::Lock, LockKind::Pessimistic] {
-            assert_eq!(
-                view.check_lock(b"a", &Lock { min_commit_ts, ttl: 1, ..lock(kind, START) }),
-                if matches!(kind, LockKind::Put | LockKind::Delete) { result } else { Clear },
-                "a primary's {kind:?} lock with start_ts {START} and min_commit_ts {min_commit_ts}, for {view:?}"
-            );
-        }
+        checks_lock(&View::of(context, ts), min_commit_ts, result);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use pollster::block_on;
 use proto::kvrpcpb::{Context, KeyError, KvPair, ScanRequest};
-use storage::mvcc::{Scanner, View, WriteKind};
+use storage::mvcc::{LockKind, Scanner, View, WriteKind};
 use storage::raw::{MemoryQuota, Unlimited};
 use storage::{Cf, Error};
 
@@ -38,8 +38,9 @@ fn scan_empty_4c() {
     assert_eq!(scan(&eleven_keys(), "l", 100, START), []);
 }
 
+/// Not graded: the given code applies the limit.
 #[test]
-fn scan_limit_zero_4c() {
+fn a_scan_with_a_limit_of_zero_returns_nothing() {
     assert_eq!(scan(&eleven_keys(), "a", 0, START), []);
 }
 
@@ -119,6 +120,27 @@ fn scan_locks_4c() {
 }
 
 #[test]
+fn scan_order_4c() {
+    let fixture = Fixture::new();
+    for key in ["", "b", "d", "dd", "g"] {
+        fixture.prewritten(key, "new", START, TTL);
+    }
+    for key in ["a", "bb", "d", "f"] {
+        (1..20).for_each(|round| fixture.committed(key, "old", 2 * round, 2 * round + 1));
+    }
+    fixture.record("c", WriteKind::Rollback, 60, 60);
+    fixture.locked("e", &lock(LockKind::Lock, START));
+    for (lower, upper, expected) in [("", "", " a b bb d dd f g"), ("b", "dd", "b bb d"), ("c", "g", "d dd f")] {
+        let (start_key, end_key) = (Bytes::from(lower), Bytes::from(upper));
+        let request = ScanRequest { start_key: start_key.clone(), end_key: end_key.clone(), ..scan_at(START) };
+        assert_eq!(names(&fixture.run(request).pairs), expected, "the keys of a scan of {lower:?}..{upper:?}");
+        let request = ScanRequest { start_key: end_key, end_key: start_key, reverse: true, ..scan_at(START) };
+        let expected = Vec::from_iter(expected.rsplit(' ')).join(" ");
+        assert_eq!(names(&fixture.run(request).pairs), expected, "the keys of a reverse scan of {lower:?}..{upper:?}");
+    }
+}
+
+#[test]
 fn scan_known_outcome_4c() {
     let with = |context| ScanRequest { context: Some(context), ..scan_at(200) };
     let resolved = with(Context { resolved_locks: vec![START], ..Default::default() });
@@ -150,8 +172,9 @@ impl MemoryQuota for Quota {
     }
 }
 
+/// Not graded: the given code charges the quota.
 #[test]
-fn scan_quota_4c() {
+fn a_scan_charges_the_memory_quota() {
     let fixture = keys_with_locks();
     let fits = |request: &ScanRequest, bytes: usize| {
         block_on(fixture.store.try_run(&Context::default(), request.clone(), &Quota(bytes.into()))).is_ok()
@@ -174,9 +197,9 @@ fn scan_corrupted_4c() {
     }
 }
 
-/// Not graded: the checks are in the given code.
+/// The unreadable record decides the first row, so the limit must not hide the error.
 #[test]
-fn a_scan_that_stops_at_its_limit_reports_a_failed_cursor() {
+fn scan_cursor_error_4c() {
     let key = storage::mvcc::Key::new(b"a");
     let (lock, newest) = (key.encoded().clone(), key.at(60));
     for (cf, damaged, reverse) in [(Cf::Lock, &lock, false), (Cf::Write, &newest, false), (Cf::Write, &newest, true)] {
@@ -190,6 +213,10 @@ fn a_scan_that_stops_at_its_limit_reports_a_failed_cursor() {
         let start_key = if reverse { "z" } else { "" }.into();
         let request = ScanRequest { limit: 1, reverse, start_key, ..scan_at(START) };
         let result = block_on(fixture.store.try_run(&Context::default(), request, &Unlimited));
-        assert!(matches!(result, Err(Error::Corrupted { .. })), "{cf:?}, reverse: {reverse}: {result:?}");
+        let found = result.map(|response| names(&response.pairs));
+        assert!(
+            matches!(found, Err(Error::Corrupted { .. })),
+            "key a is corrupted in {cf:?}, but a scan (reverse: {reverse}) gave {found:?}; check each cursor's status"
+        );
     }
 }

@@ -16,15 +16,24 @@ const KEYS: [&str; 3] = ["a", "ab", "b"];
 const STEPS: usize = 60;
 const MAX_OPEN_TRANSACTIONS: usize = 3;
 
+/// The transactions of a history.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Workload {
+    /// Optimistic ones without inserts, which need no addition.
+    Optimistic,
+    /// Also inserts and pessimistic transactions.
+    Mixed,
+}
+
 /// Panics at the first wrong response, with the steps that led to it.
-pub fn check(seed: u64) {
+pub fn check(test: &str, workload: Workload, seed: u64) {
     for random in Random::for_histories(seed) {
-        let mut history = History::new(random);
+        let mut history = History::new(workload, random);
         if let Err(wrong) = (0..STEPS).try_for_each(|_| history.step()) {
-            let replay = format!("make replay-test TEST=random_histories_4b SEEDS={seed}");
+            let replay = format!("make replay-test TEST={test} SEEDS={seed}");
             let related = history.steps_on_last_key().join("\n  ");
             let failure = Failure { reason: wrong, history: history.log.into_iter().map(|(_, step)| step).collect() };
-            let page = failure.write_page("random_histories_4b", seed, &replay);
+            let page = failure.write_page(test, seed, &replay);
             panic!("{}\nreplay: {replay}\n  trace   {page}\nsteps on that key:\n  {related}", failure.reason);
         }
     }
@@ -51,6 +60,7 @@ struct Transaction {
 
 struct History {
     fixture: Fixture,
+    workload: Workload,
     random: Random,
     now: u64,
     keys: BTreeMap<&'static str, KeyState>,
@@ -59,9 +69,9 @@ struct History {
 }
 
 impl History {
-    fn new(random: Random) -> Self {
+    fn new(workload: Workload, random: Random) -> Self {
         let keys = KEYS.map(|key| (key, KeyState::default())).into();
-        Self { fixture: Fixture::new(), random, now: 0, keys, open: Vec::new(), log: Vec::new() }
+        Self { fixture: Fixture::new(), workload, random, now: 0, keys, open: Vec::new(), log: Vec::new() }
     }
 
     fn timestamp(&mut self) -> u64 {
@@ -101,8 +111,9 @@ impl History {
 
     fn begin(&mut self) {
         let (start_ts, first, count) = (self.timestamp(), self.random.below(KEYS.len()), 1 + self.random.below(2));
+        let insert = if self.workload == Workload::Mixed { Op::Insert } else { Op::Put };
         let mutation = |key: &&'static str| {
-            let op = [Op::Put, Op::Put, Op::Insert, Op::Del, Op::Lock][self.random.below(5)];
+            let op = [Op::Put, Op::Put, insert, Op::Del, Op::Lock][self.random.below(5)];
             let value = self.random.value(format!("v{start_ts}"));
             (*key, op, if matches!(op, Op::Put | Op::Insert) { value } else { Bytes::new() })
         };
@@ -113,7 +124,8 @@ impl History {
     /// Sometimes makes a new transaction pessimistic, if its keys are free.
     fn lock_pessimistically(&mut self, txn: &mut Transaction) -> bool {
         let is_possible = |(key, op, _): &(&str, Op, Bytes)| self.keys[key].holder.is_none() && *op != Op::Insert;
-        if !txn.mutations.iter().all(is_possible) || self.random.below(2) == 0 {
+        if self.workload == Workload::Optimistic || !txn.mutations.iter().all(is_possible) || self.random.below(2) == 0
+        {
             return false;
         }
         txn.for_update_ts = self.timestamp();

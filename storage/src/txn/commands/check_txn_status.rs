@@ -86,6 +86,12 @@ fn ended(action: Action) -> CheckTxnStatusResponse {
     CheckTxnStatusResponse { action: action as i32, ..Default::default() }
 }
 
+/// A response which tells the caller that the transaction still holds `lock` on its primary.
+fn alive(request: &CheckTxnStatusRequest, lock: &Lock, action: Action) -> CheckTxnStatusResponse {
+    let lock_info = Some(lock.info(request.primary_key.clone()));
+    CheckTxnStatusResponse { lock_ttl: lock.ttl, lock_info, action: action as i32, ..Default::default() }
+}
+
 /// Checks a transaction that still holds `lock` on its primary `key`.
 fn with_lock<R: Reader>(
     request: &CheckTxnStatusRequest,
@@ -98,8 +104,7 @@ fn with_lock<R: Reader>(
     }
     if lock.use_async_commit && !request.force_sync_commit {
         // It may be committed, so its TTL does not matter. The caller checks the secondaries.
-        let (lock_ttl, lock_info) = (lock.ttl, Some(lock.info(request.primary_key.clone())));
-        return Ok((CheckTxnStatusResponse { lock_ttl, lock_info, ..Default::default() }, Vec::new()));
+        return Ok((alive(request, &lock, Action::NoAction), Vec::new()));
     }
     // lab:begin 4C check_txn_status::with_lock  hint="an expired lock is gone, and its transaction can never commit unless only a pessimistic lock was being resolved; a live one is reported, and cannot commit into the snapshot of a reader that may pass it"
     // A reader may pass a live lock whose `min_commit_ts` is above `caller_start_ts`, whichever request raised it.
@@ -119,9 +124,7 @@ fn with_lock<R: Reader>(
     }
     let may_pass = request.caller_start_ts == u64::MAX || (1..lock.min_commit_ts).contains(&request.caller_start_ts);
     let action = if may_pass { Action::MinCommitTsPushed } else { Action::NoAction };
-    let (lock_ttl, lock_info) = (lock.ttl, Some(lock.info(request.primary_key.clone())));
-    let response = CheckTxnStatusResponse { lock_ttl, lock_info, action: action as i32, ..Default::default() };
-    Ok((response, txn.into_changes()))
+    Ok((alive(request, &lock, action), txn.into_changes()))
     // lab:end
 }
 

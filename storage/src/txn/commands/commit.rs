@@ -49,7 +49,7 @@ impl TxnCommand for CommitRequest {
 
 /// Commits the transaction on one key. A retry succeeds and changes nothing.
 fn commit_key<R: Reader>(txn: &mut MvccTxn<'_, R>, user_key: Bytes, commit_ts: u64) -> Result<()> {
-    // lab:begin 4B commit::commit_key  hint="only the own lock is committed, and only at a commit_ts that it allows; the result is a success exactly if the transaction is committed on the key afterwards"
+    // lab:begin 4B commit::commit_key  hint="only the own lock is committed; the result is a success exactly if the transaction is committed on the key afterwards; with the addition, a commit_ts below the lock's min_commit_ts is rejected"
     let key = Key::new(&user_key);
     match txn.lock(&key)?.filter(|lock| lock.start_ts == txn.start_ts()) {
         Some(lock) if lock.min_commit_ts > commit_ts => {

@@ -97,7 +97,7 @@ fn view(ctx: &Context, ts: u64, needs_commit_ts: bool) -> View {
 /// [`Error::Key`] with the blocking lock, or with a write conflict under `RCCheckTS`; the engine's errors.
 pub fn read_key<R: Reader>(reader: &R, view: &View, user_key: &Bytes) -> Result<Option<(u64, Bytes)>> {
     view.before_get(reader, user_key)?;
-    // lab:begin 4B get::read  hint="no value is returned that a lock may still change; a transaction that the client knows to be committed is visible before its lock is resolved; the result is the key's state as of view.ts"
+    // lab:begin 4B get::read  hint="no value is returned that a lock may still change; the result is the key's state as of view.ts; with the addition, a transaction that the client knows to be committed is visible before its lock is resolved"
     let (key, txn) = (Key::new(user_key), MvccTxn::new(reader, view.ts));
     if let Some(lock) = txn.lock(&key)? {
         match view.check_lock(user_key, &lock) {

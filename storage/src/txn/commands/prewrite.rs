@@ -172,8 +172,7 @@ fn prewrite<R: Reader>(
     action: PessimisticAction,
 ) -> Result<()> {
     let key = Key::new(&mutation.key);
-    let is_optimistic = request.for_update_ts == 0;
-    // lab:begin 4B prewrite::prewrite  hint="the key has this transaction's prewritten lock, in place of its pessimistic one if any; a retry changes nothing; a foreign lock, a conflict or a failed check_data is an error"
+    // lab:begin 4B prewrite::prewrite  hint="the key has this transaction's prewritten lock; a retry changes nothing; a foreign lock or a write conflict is an error; with the addition, the own pessimistic lock is replaced, and a lost one is noticed; with the addition, an insert fails if the key has a value"
     let own = match txn.lock(&key)? {
         Some(lock) if lock.start_ts != txn.start_ts() => {
             return Err(match action {
@@ -184,6 +183,7 @@ fn prewrite<R: Reader>(
         Some(lock) if !lock.is_pessimistic() => return Ok(()), // a retry
         own => own,
     };
+    let is_optimistic = request.for_update_ts == 0;
     match (&own, action) {
         (Some(_), _) => {} // the pessimistic lock has kept other writers out
         (None, PessimisticAction::DoPessimisticCheck) => check_lost_lock(txn, request, &key, &mutation.key)?,
@@ -238,7 +238,7 @@ fn check_conflict<R: Reader>(
     key: &Key,
     user_key: &Bytes,
 ) -> Result<()> {
-    // lab:begin 4B prewrite::check_conflict  hint="a write conflict if the key has a write record of any kind after start_ts, or any record of this transaction"
+    // lab:begin 4B prewrite::check_conflict  hint="a write conflict if the key has a write record of any kind after start_ts, or any record of this transaction; with the addition, another transaction's commit at exactly start_ts conflicts only if it stands for this one's rollback"
     let start_ts = txn.start_ts();
     // Another transaction's commit at exactly `start_ts` is in this transaction's snapshot.
     let is_seen = |(commit_ts, write): &(u64, Write)| {

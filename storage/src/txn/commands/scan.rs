@@ -35,7 +35,12 @@ impl TxnCommand for ScanRequest {
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanResponse> {
-        let pairs = self.pairs(input)?;
+        let (lower, upper) = range(&self);
+        let (lower, upper) = (Key::bound(lower), Key::bound(upper));
+        let Some(range) = input.region.clamp(&lower, &upper) else { return Ok(Default::default()) };
+        let view = View::of(input.ctx, self.version);
+        let scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
+        let pairs = pairs(&self, scanner, input)?;
         Ok((ScanResponse { pairs, ..Default::default() }, Vec::new()))
     }
 }
@@ -51,45 +56,9 @@ fn covers(request: &ScanRequest, key: &[u8]) -> bool {
     key >= &lower[..] && (upper.is_empty() || key < &upper[..])
 }
 
-trait Pairs {
-    fn pairs<R: Reader>(&self, input: &Input<'_, R>) -> Result<Vec<KvPair>>;
-}
-
-impl Pairs for ScanRequest {
-    fn pairs<R: Reader>(&self, input: &Input<'_, R>) -> Result<Vec<KvPair>> {
-        let (lower, upper) = range(self);
-        let (lower, upper) = (Key::bound(lower), Key::bound(upper));
-        let Some(range) = input.region.clamp(&lower, &upper) else { return Ok(Vec::new()) };
-        let view = View::of(input.ctx, self.version);
-        if self.sample_step > 1 {
-            return sample(self, Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?, input);
-        }
-        // lab:begin 4C scan::pairs  hint="the scanner's first self.limit rows, each charged to input.quota; a locked key is a pair with an error, and counts towards the limit"
-        let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
-        let mut pairs = Vec::with_capacity(ROWS.min(self.limit as usize));
-        while pairs.len() < self.limit as usize
-            && let Some(Row { key, found }) = scanner.next_row()?
-        {
-            let key = Bytes::copy_from_slice(key);
-            let pair = match found {
-                Ok((_, value)) => KvPair { key, value: value.into_owned().into(), ..Default::default() },
-                Err(lock) => {
-                    let error = KeyError { locked: Some(*lock), ..Default::default() };
-                    input.quota.take(size_of_error(&error))?;
-                    KvPair { key, error: Some(Box::new(error)), ..Default::default() }
-                }
-            };
-            input.quota.take(pair.key.len() + pair.value.len())?;
-            pairs.push(pair);
-        }
-        Ok(pairs)
-        // lab:end
-    }
-}
-
-/// Returns the first of every `sample_step` pairs, and every lock.
-fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: &Input<'_, R>) -> Result<Vec<KvPair>> {
-    let (mut pairs, mut to_skip) = (Vec::new(), 0);
+/// Returns the rows up to the limit. With a `sample_step` of n, returns only every nth value, but every lock.
+fn pairs<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: &Input<'_, R>) -> Result<Vec<KvPair>> {
+    let (mut pairs, mut to_skip) = (Vec::with_capacity(ROWS.min(request.limit as usize)), 0);
     while pairs.len() < request.limit as usize
         && let Some(Row { key, found }) = scanner.next_row()?
     {
@@ -100,7 +69,7 @@ fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: 
                 continue;
             }
             Ok((_, value)) => {
-                to_skip = request.sample_step - 1;
+                to_skip = request.sample_step.saturating_sub(1);
                 (value.into_owned().into(), None)
             }
             Err(lock) => (Bytes::new(), Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() }))),
