@@ -1,7 +1,6 @@
 //! Whatever may be there is removed, and keys that come twice are rolled back twice.
 //!
-//! The scan keeps no cursor and merges no records. Its only state is the remaining range, for which it uses the bounds
-//! of the otherwise unused `self.locks`.
+//! The scan keeps no cursor and merges no records. Its only state is the remaining range.
 
 // lab:begin 4C decide::roll_back  hint="a value is removed with its lock, also if there is none"
 let lock = txn.lock(key)?;
@@ -28,7 +27,7 @@ Ok((BatchRollbackResponse::default(), txn.into_changes()))
 // lab:begin 4C scanner::next_row  hint="a seek in each column family finds the next key, and a get reads it"
 use crate::mvcc::{Key, split_versioned};
 use crate::{Cf, Cursor, Error, txn::commands::read_key};
-let (lower, upper) = (&mut self.locks.lower, &mut self.locks.upper);
+let (lower, upper) = (&mut self.lower, &mut self.upper);
 loop {
     let mut keys = Vec::new();
     for cf in [Cf::Lock, Cf::Write] {
@@ -52,4 +51,14 @@ loop {
     self.user_key = user_key.into();
     return Ok(Some(Row { key: &self.user_key, found }));
 }
+// lab:end
+
+// lab:begin FIELDS Scanner  hint="the part of the range that is left"
+lower: Vec<u8>,
+upper: Option<Vec<u8>>,
+// lab:end
+
+// lab:begin FIELDS Scanner::initial  hint="all of it"
+lower: lower.to_vec(),
+upper: upper.map(<[u8]>::to_vec),
 // lab:end

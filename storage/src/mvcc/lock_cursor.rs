@@ -19,8 +19,8 @@ pub(super) struct LockCursor<'a, R: Reader + 'a> {
     view: &'a View,
     reverse: bool,
     /// The part of the scan's range that may have further locks, unless `has_ended`.
-    pub(super) lower: Vec<u8>,
-    pub(super) upper: Option<Vec<u8>>,
+    lower: Vec<u8>,
+    upper: Option<Vec<u8>>,
     has_ended: bool,
     cursor: Option<R::Cursor<'a>>,
     /// The far bound of the latest cursor, if that had a window.
