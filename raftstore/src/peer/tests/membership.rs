@@ -16,6 +16,7 @@ use super::{Effects, Peer, follower, leader, report_applied, report_persisted, r
 use crate::{
     event::{EventKind, EventSubscriber, RegionEvent},
     fixture::{Fixture, REGION, Responses, conf_change, envelope, message, outcome, region},
+    membership,
     message::{ApplyWork, DestroyTask, Waiting},
     peer::lifecycle::destroy::Lifecycle,
     snapshot::SnapshotId,
@@ -109,6 +110,9 @@ fn conf_change_is_proposed_as_a_conf_change_entry_3b() {
     assert_eq!(entry.entry_type(), EntryType::EntryConfChange, "peer::propose_admin needs its addition from 3B");
     assert_eq!(entry.context, "", "the context argument of propose_conf_change must be empty");
     assert!(!peer.proposals.changes.is_empty(), "the change must be recorded in proposals.changes");
+    let request = membership::decode(&entry).expect("the entry must have the command").0.admin_request.unwrap();
+    let next = membership::region_after(&peer.region, membership::changes_of(&request).unwrap()).unwrap();
+    assert_eq!(next.peers, region(&[11, 13]).peers, "a replica that applies the entry gets the wrong peers");
 }
 
 #[test]
