@@ -456,3 +456,11 @@ fn resolve_lock_kinds_4c() {
 fn random_histories_4c() {
     histories::seeds().for_each(histories_4c::check);
 }
+
+/// Not graded. Without heartbeats, the runner stops a correct solution after some hundred seeds.
+#[test]
+fn random_histories_report_their_progress() {
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = test.arg("random_histories_4c").envs([("SEEDS", "0"), ("TINYKV_HEARTBEAT", "1")]).output().unwrap();
+    assert!(output.status.success() && output.stderr.contains(&0), "{output:?}");
+}

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use sim_kit::clock::VirtualTime;
 use sim_kit::trace::{DEFAULT_CAPACITY, Trace};
-use sim_kit::verdict;
+use sim_kit::{heartbeat, verdict};
 
 use crate::txn_fixture::long;
 
@@ -28,9 +28,11 @@ pub fn seeds() -> Range<u64> {
 pub struct Random(u64);
 
 impl Random {
-    /// One generator for each history of a seed.
+    /// One generator for each history of a seed. Each counts as progress, so that many seeds are no infinite loop.
     pub fn for_histories(seed: u64) -> impl Iterator<Item = Self> {
-        (0..HISTORIES_PER_SEED).map(move |number| Self(seed.wrapping_mul(HISTORIES_PER_SEED).wrapping_add(number)))
+        (0..HISTORIES_PER_SEED)
+            .inspect(|_| heartbeat::beat())
+            .map(move |number| Self(seed.wrapping_mul(HISTORIES_PER_SEED).wrapping_add(number)))
     }
 
     /// A number below `end`, from the upper bits of the state.

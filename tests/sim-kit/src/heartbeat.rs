@@ -19,7 +19,7 @@ thread_local! {
 }
 
 /// Notes a step of a simulation or of a checker.
-pub(crate) fn beat() {
+pub fn beat() {
     if *IS_WANTED && LAST.get().is_none_or(|last| last.elapsed() >= INTERVAL) {
         LAST.set(Some(Instant::now()));
         // This fails only if the runner is gone.

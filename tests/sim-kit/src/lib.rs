@@ -24,7 +24,7 @@ mod compat;
 pub mod events;
 pub mod external;
 pub mod faults;
-mod heartbeat;
+pub mod heartbeat;
 pub mod history;
 pub mod invariants;
 pub mod linearizability;
