@@ -93,12 +93,12 @@ impl Shell {
             (_, "commit", []) => txn.commit_next_key(&self.store, next_ts),
             (Phase::Committed, ..) => Err(format!("the primary of {name} is committed; run `{name} commit`").into()),
             (_, "rollback", []) => Ok(txn.roll_back(&self.store)),
-            (Phase::Prewritten, ..) => Err(format!("{name} holds locks; run `{name} commit`").into()),
+            (_, "prewrite", []) => txn.prewrite(&self.store, self.now_ms),
+            (Phase::Prewritten, ..) => Err(format!("{name} has prewritten; run `{name} commit` or `rollback`").into()),
             (_, "get", [key]) => Ok(txn.get(&self.store, bytes(key)?)),
             (_, "scan", []) => Ok(txn.scan(&self.store)),
             (_, "put", [key, value]) => Ok(txn.write(bytes(key)?, Some(bytes(value)?))),
             (_, "delete", [key]) => Ok(txn.write(bytes(key)?, None)),
-            (_, "prewrite", []) => txn.prewrite(&self.store, self.now_ms),
             (_, "check", []) => txn.check(&self.store, self.now_ms),
             (_, "resolve", []) => txn.resolve(&self.store),
             _ => prompt::unknown(),
@@ -151,6 +151,7 @@ mod tests {
         assert!(shell.after("wait; t2 check").unwrap().ends_with("has expired, and is now rolled back"));
         assert_eq!(shell.after("t2 resolve; t2 scan").unwrap(), "(no keys)");
         assert!(shell.after("t1 commit").unwrap().starts_with("rejected"));
+        assert_eq!(shell.after("t1 prewrite").unwrap(), "rejected: a has this transaction's rollback record");
         assert_eq!(shell.after("t1 rollback").unwrap(), "rolled back");
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pollster::block_on;
 use proto::kvrpcpb::{
     Action, BatchRollbackRequest, CheckTxnStatusRequest, CommitRequest, Context, GetRequest, KeyError, LockInfo,
-    Mutation, Op, PrewriteRequest, ResolveLockRequest, ScanRequest,
+    Mutation, Op, PrewriteRequest, ResolveLockRequest, ScanRequest, write_conflict::Reason,
 };
 use storage::raw::Unlimited;
 use storage::text::escape;
@@ -163,6 +163,9 @@ impl Transaction {
                 let reason = format!("{} is locked by start_ts {}", escape(&lock.key), lock.lock_version);
                 (self.blocker, self.outcome) = (Some(lock), None);
                 reason
+            }
+            (_, Some(it)) if it.reason() == Reason::SelfRolledBack => {
+                format!("{} has this transaction's rollback record", escape(&it.key))
             }
             (_, Some(it)) => format!("write conflict on {}, committed at {}", escape(&it.key), it.conflict_commit_ts),
             _ if error.abort.is_empty() && error.retryable.is_empty() => format!("{error:?}"),
