@@ -266,7 +266,7 @@ impl<E: Engine> Peer<E> {
     /// Updates [`Peer::prefers_batching`]. While it is true, the clients are counted at most once per tick.
     fn update_batching(&mut self) {
         let until = self.ticks.now() + 2;
-        if self.batching_until < until && self.proposals.waiting_clients() + self.reads.waiting_readers() > 1 {
+        if self.batching_until < until && self.proposals.waiting_clients() + self.waiting_reads() > 1 {
             self.batching_until = until;
         }
     }

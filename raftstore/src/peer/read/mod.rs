@@ -118,14 +118,14 @@ impl<S> ReadQueue<S> {
     pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.rounds.is_empty() && !self.force_round
     }
-
-    /// How many reads are pending.
-    pub(crate) fn waiting_readers(&self) -> usize {
-        self.waiting.len()
-    }
 }
 
 impl<E: Engine> Peer<E> {
+    /// How many reads are pending.
+    pub fn waiting_reads(&self) -> usize {
+        self.reads.waiting.len()
+    }
+
     /// How many reads wait for a ReadIndex round to start.
     pub fn queued_reads(&self) -> usize {
         self.reads.waiting.len() - self.reads.count_through(self.reads.requested)

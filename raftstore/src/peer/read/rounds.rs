@@ -45,6 +45,12 @@ pub(crate) struct ReadRound {
     readers: usize,
 }
 
+impl ReadRound {
+    fn is_over(&self, applied: u64) -> bool {
+        self.index.is_some_and(|index| index <= applied)
+    }
+}
+
 impl<E: Engine> Peer<E> {
     /// For each ReadIndex round in progress: how many reads share it, and its read index once that is known.
     pub fn read_rounds(&self) -> impl Iterator<Item = (usize, Option<u64>)> {
@@ -54,13 +60,14 @@ impl<E: Engine> Peer<E> {
     /// Sends a request, and returns its id. `None` if too many are in progress, or if no leader is ready.
     pub(super) fn start_read_round(&mut self) -> Option<u64> {
         self.reads.force_round = false;
-        if self.reads.rounds.len() >= MAX_ROUNDS {
+        let applied = self.applied_index();
+        if self.reads.rounds.iter().filter(|round| !round.is_over(applied)).count() >= MAX_ROUNDS {
             return None;
         }
         // The time is read first, so that every confirmation is later.
         let now = self.context.leases.now();
         let id = now.max(self.reads.last_id + 1);
-        // The response may release any waiting read, because an earlier request may be lost.
+        // The response may release any waiting read, so an async commit that delays one of them delays this round.
         let ts = self.reads.waiting.iter().map(|waiting| waiting.ts).max().unwrap_or_default();
         let context = ReadContext { round: id, ts };
         self.node.forward_read(context.encode()).ok()?;
@@ -91,7 +98,7 @@ impl<E: Engine> Peer<E> {
     /// Forgets the rounds that are over, and extends the lease by them.
     pub(super) fn end_read_rounds(&mut self) {
         let applied = self.applied_index();
-        let ended = self.reads.rounds.extract_if(.., |round| round.index.is_some_and(|index| index <= applied));
+        let ended = self.reads.rounds.extract_if(.., |round| round.is_over(applied));
         if let Some(started) = ended.filter_map(|round| round.started).max() {
             ext::lease::extend(self, started);
         }

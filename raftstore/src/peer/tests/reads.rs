@@ -52,6 +52,7 @@ struct Reads {
     events: Vec<Event>,
     sent: Vec<Sent>,
     arrived: u64,
+    committed: u64,
     applied: u64,
     released: u64,
 }
@@ -63,17 +64,25 @@ impl Reads {
         reads
     }
 
-    /// Calls the barrier once, and checks what must be true after every call.
+    /// Calls the barrier once if a read waits, and checks what must be true after every call.
     fn step(&mut self, event: Event) {
         self.events.push(event);
         let responses = self.responses_of(event);
-        self.arrived += u64::from(matches!(event, ReadArrives | ReadArrivesAndSendFails));
         self.applied += u64::from(matches!(event, EntryIsApplied));
+        // As in a peer, a barrier lasts only while a read waits.
+        if self.released == self.arrived {
+            (self.barrier, self.sent, self.arrived, self.released) = Default::default();
+        }
+        self.arrived += u64::from(matches!(event, ReadArrives | ReadArrivesAndSendFails));
+        if self.arrived == 0 {
+            return;
+        }
         let (arrived, mut has_failed, mut is_needless) = (self.arrived, false, false);
         let mut send = || {
             is_needless |= self.sent.last().map_or(0, |last| last.reads_before_it) == arrived;
             has_failed = matches!(event, ReadArrivesAndSendFails);
-            let index = self.sent.len() as u64 + 1;
+            self.committed += u64::from(!has_failed);
+            let index = self.committed;
             let request = Sent { id: 100 * index, reads_before_it: arrived, index, has_response: false };
             self.sent.extend((!has_failed).then_some(request));
             (!has_failed).then_some(100 * index)
@@ -137,13 +146,18 @@ fn a_read_needs_a_request_that_was_sent_after_it_2b() {
 
 #[test]
 fn reads_are_released_while_others_keep_arriving_2b() {
-    // Responses and the applied index stay two requests behind, so a newer request is always incomplete.
-    let mut reads = Reads::after(&[ReadArrives, ReadArrives]);
-    for _ in 0..6 {
-        [ReadArrives, OldestRequestGetsResponse, EntryIsApplied].into_iter().for_each(|event| reads.step(event));
+    // After each start, a newer request is always incomplete: it lacks its response, or its index is not applied.
+    let lagging_apply = [ReadArrives, OldestRequestGetsResponse, ReadArrives, OldestRequestGetsResponse];
+    for start in [&[ReadArrives, ReadArrives][..], &lagging_apply] {
+        let (mut reads, cycle) = (Reads::after(start), [ReadArrives, OldestRequestGetsResponse, EntryIsApplied]);
+        let mut progress = 0;
+        for event in cycle.repeat(200) {
+            reads.step(event);
+            progress = progress.max(reads.released);
+        }
+        assert!(progress > 0, "the first read starves: after {start:?}, 200 times {cycle:?} do not release it");
+        reads.finish();
     }
-    assert!(reads.released >= 2, "the first two reads starve behind later ones{reads}");
-    reads.finish();
 }
 
 #[test]
@@ -157,7 +171,7 @@ fn reads_are_correct_in_every_order_of_events_2b() {
     }
 }
 
-/// Queues a follower's read, and returns the ReadIndex request that it causes.
+/// Queues a follower's read, and returns its ReadIndex request. The barrier must allow several at a time.
 fn forward(peer: &mut Peer, responses: &Responses, ts: u64) -> Message {
     let header = RequestHeader { epoch: epoch(5, 5).unwrap(), ..Default::default() };
     peer.admit_read(Ok(()), ReadCommand { header, callback: responses.callback(ts) }, ts);

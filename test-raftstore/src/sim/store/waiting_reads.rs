@@ -19,6 +19,8 @@ pub(crate) struct WaitingReads(RefCell<BTreeMap<u64, Reads>>);
 #[derive(Clone, Copy, Default)]
 struct Reads {
     is_leader: bool,
+    /// Reads that wait although no round is in progress, and a leader could start one.
+    stalled: usize,
     /// Reads that are in no ReadIndex round yet.
     queued: usize,
     /// Reads whose round has no read index yet.
@@ -38,7 +40,12 @@ impl WaitingReads {
         let raft = &peer.node().raft;
         let (is_leader, pending_in_raft) = (raft.is_leader(), raft.pending_reads());
         let mut reads = Reads { is_leader, pending_in_raft, queued: peer.queued_reads(), ..Reads::default() };
-        for (count, index) in peer.read_rounds() {
+
+        if is_leader && raft.committed_in_term() && peer.read_rounds().next().is_none() {
+            reads.stalled = peer.waiting_reads();
+        }
+        // A round can outlast its reads.
+        for (count, index) in peer.read_rounds().filter(|_| peer.waiting_reads() > 0) {
             if let Some(index) = index {
                 reads.unapplied += count;
                 reads.index = reads.index.max(index);
@@ -61,7 +68,9 @@ impl Reads {
         let wait = |count: usize| counted(count, "read waits", "reads wait");
         let rounds = counted(self.open_rounds, "ReadIndex round", "ReadIndex rounds");
         let mut lines = Vec::new();
-        if self.unconfirmed > 0 || (self.open_rounds > 0 && self.queued > 0) {
+        if self.stalled > 0 {
+            lines.push(format!("{} for read::release, which has no request in progress", wait(self.stalled)));
+        } else if self.unconfirmed > 0 || (self.open_rounds > 0 && self.queued > 0) {
             let reason = match (self.is_leader, self.pending_in_raft) {
                 (false, _) => "the leader has not responded",
                 (true, 0) => "Raft has nothing left to confirm, so the peer has not been given Ready::read_states",
@@ -117,6 +126,12 @@ mod tests {
         let lines = Reads { queued: 1, unapplied: 2, index: 9, ..Reads::default() }.describe();
         assert!(lines[0].starts_with("1 read waits for a ReadIndex round to start"), "{lines:?}");
         assert_eq!(lines[1..], ["2 reads wait for index 9 to be applied"]);
+    }
+
+    #[test]
+    fn a_stalled_barrier_is_named_instead_of_the_leader() {
+        let lines = Reads { is_leader: true, stalled: 2, queued: 1, ..Reads::default() }.describe();
+        assert_eq!(lines, ["2 reads wait for read::release, which has no request in progress"]);
     }
 
     #[test]
