@@ -56,7 +56,7 @@ impl Taken {
     /// The explanation for a report, if anything was taken.
     pub fn note(&self) -> Option<String> {
         let (steps, tests) = (self.steps.join(", "), self.forfeited.len());
-        (tests > 0).then(|| format!("taken from the reference: {steps}; tests that earn no points for that: {tests}"))
+        (tests > 0).then(|| format!("taken from the reference: {steps}; tests that therefore earn no points: {tests}"))
     }
 }
 

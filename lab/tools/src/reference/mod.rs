@@ -7,8 +7,11 @@ use std::{collections::BTreeMap, fs, path::Path};
 use crate::{
     error::{Error, Result, at},
     handout::{additions, tools},
-    labs::{Labs, StepKind},
-    markers::{self, Marked, Markers, Region, taken},
+    labs::{Labs, Project, StepKind},
+    markers::{
+        self, Marked, Markers, Region,
+        taken::{self, Taken},
+    },
     release,
     stamp::{self, Stamp},
     student, tree,
@@ -26,6 +29,8 @@ struct Reference {
     blocks: BTreeMap<String, String>,
     /// The steps that this code solves, each with its project's tag.
     steps: Vec<String>,
+    /// What taking them forfeits, if nothing else is taken.
+    points: u32,
 }
 
 /// Compares or takes the reference of the step `wanted` for the handout in `work`, and returns the report.
@@ -51,14 +56,15 @@ pub fn run(work: &Path, wanted: &str, take: bool) -> Result<String> {
     }
     let place = format!("{}:{}", reference.file, region.begin + 1);
     let (own, steps) = (with_blocks(&file.piece(region), &own_blocks), reference.steps.join(" and "));
+    let cost = format!("no points for {steps}, which costs up to {}", reference.points);
     if !take {
         let (own, code) = (unindented(&own), unindented(&with_blocks(&reference.code, &reference.blocks)));
-        let offer = format!("To use it in place of yours, add TAKE=1. You then get no points for {steps}.");
+        let offer = format!("To use it in place of yours, add TAKE=1. You then get {cost}.");
         return Ok(format!("Your {name}, in {place}:\n\n{own}\nThe reference:\n\n{code}\n{offer}\n"));
     }
     check_version(work, &stamp)?;
     let code = reference.steps.iter().fold(reference.code, |code, step| taken::marked(&code, step));
-    let mut report = format!("{place} now has the reference. You get no points for {steps}.\n");
+    let mut report = format!("{place} now has the reference. You get {cost}.\n");
     if own != with_blocks(&code, &reference.blocks) && !markers::is_stub(&region.tag, &region.name, &own) {
         report += &format!("Your code is in {}.\n", keep(work, region, &own)?);
     }
@@ -78,7 +84,13 @@ impl Reference {
         let (name, file, region) = all.find(|(.., region)| project.edits(step, region)).ok_or_else(none)?;
         let is_exercise = matches!(StepKind::of(step), StepKind::Exercise(_));
         let (code, steps) = additions::solution(&additions::load(&markers)?, file, region, |_| is_exercise);
-        Ok(Self { file: name.to_owned(), region: region.clone(), code, blocks: blocks_of(file, region), steps })
+        let marks = steps.iter().fold(String::new(), |marks, step| taken::marked(&marks, step));
+        let forfeited = |project: &Project| {
+            let taken = Taken::of(project, [marks.as_str()].into_iter());
+            project.tests.iter().filter(|test| taken.forfeits(&test.name)).map(|test| test.points).sum::<u32>()
+        };
+        let points = labs.projects.iter().map(forfeited).sum();
+        Ok(Self { file: name.to_owned(), region: region.clone(), code, blocks: blocks_of(file, region), steps, points })
     }
 }
 

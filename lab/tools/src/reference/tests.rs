@@ -1,7 +1,6 @@
 //! Shows and takes the reference in a handout of one file. Handouts do not have this file.
 
 use super::*;
-use crate::markers::taken::Taken;
 
 const FILE: &str = "raftstore/src/peer/raft/ready.rs";
 
@@ -32,6 +31,7 @@ fn a_comparison_changes_nothing_and_reveals_no_later_addition() {
     let report = run(work.path(), "persist", false).unwrap();
     assert!(report.contains("    attempt()\n") && report.contains("effects.persist.push"), "{report}");
     assert!(!report.contains("begin_restore"), "{report}");
+    assert!(report.ends_with("costs up to 22.\n"), "its own test has 2 points, and one cluster test 20: {report}");
     assert!(run(work.path(), "+persist", false).unwrap().contains("begin_restore"));
     assert_eq!(fs::read_to_string(work.path().join(FILE)).unwrap(), with_exercise("attempt()"));
 }
