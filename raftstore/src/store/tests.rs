@@ -17,7 +17,7 @@ use proto::{
     metapb::Region,
     raft_serverpb::{RaftLocalState, RaftMessage},
 };
-use storage::{Cf, MemEngine};
+use storage::{Cf, MemEngine, Reader};
 
 use super::{SharedMeta, Tombstone, create::on_raft_message, load_peers};
 use crate::{
@@ -136,11 +136,13 @@ fn a_starting_store_deletes_a_destroyed_peers_log_but_keeps_a_newer_vote_3b() {
         });
         let expected = if is_kept { keys_in(&store.raft, Cf::Default) } else { of_next_region };
         load_peers(&store.context, &store.snapshots, &store.router).unwrap();
-        assert_eq!(
-            keys_in(&store.raft.crash_image(0), Cf::Default),
-            expected,
-            "wrong durable keys in the Raft engine; it had a log entry: {has_entry}, and the last index {last_index:?}"
-        );
+        let durable = store.raft.crash_image(0);
+        let has = |key: &[u8]| durable.get(Cf::Default, key).unwrap().is_some();
+        let left = [has(&keys::raft_log(REGION, 6)), has(&keys::raft_state(REGION))];
+        let case =
+            format!("the region has a log entry: {has_entry}; its RaftLocalState has the last index {last_index:?}");
+        assert_eq!(left, [false, is_kept], "whether [the entry, the RaftLocalState] remain after a crash, if {case}");
+        assert!(keys_in(&durable, Cf::Default) == expected, "another region's log entry was deleted, if {case}");
     }
 }
 

@@ -130,13 +130,21 @@ fn scan_order_4c() {
     }
     fixture.record("c", WriteKind::Rollback, 60, 60);
     fixture.locked("e", &lock(LockKind::Lock, START));
-    for (lower, upper, expected) in [("", "", " a b bb d dd f g"), ("b", "dd", "b bb d"), ("c", "g", "d dd f")] {
+    let shown = |request: ScanRequest| {
+        let key = |pair: &KvPair| match pair.error {
+            Some(_) => format!("[{}]", pair.key.escape_ascii()),
+            None => pair.key.escape_ascii().to_string(),
+        };
+        Vec::from_iter(fixture.run(request).pairs.iter().map(key)).join(" ")
+    };
+    let all = "[] a [b] bb [d] [dd] f [g]";
+    for (lower, upper, expected) in [("", "", all), ("b", "dd", "[b] bb [d]"), ("c", "g", "[d] [dd] f")] {
+        let case = format!("scan of {lower:?}..{upper:?}, with locked keys in brackets");
         let (start_key, end_key) = (Bytes::from(lower), Bytes::from(upper));
         let request = ScanRequest { start_key: start_key.clone(), end_key: end_key.clone(), ..scan_at(START) };
-        assert_eq!(names(&fixture.run(request).pairs), expected, "the keys of a scan of {lower:?}..{upper:?}");
+        assert_eq!(shown(request), expected, "the keys of a {case}");
         let request = ScanRequest { start_key: end_key, end_key: start_key, reverse: true, ..scan_at(START) };
-        let expected = Vec::from_iter(expected.rsplit(' ')).join(" ");
-        assert_eq!(names(&fixture.run(request).pairs), expected, "the keys of a reverse scan of {lower:?}..{upper:?}");
+        assert_eq!(shown(request), Vec::from_iter(expected.rsplit(' ')).join(" "), "the keys of a reverse {case}");
     }
 }
 

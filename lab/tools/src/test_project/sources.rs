@@ -107,17 +107,17 @@ mod tests {
     #[test]
     fn only_test_code_that_students_have_is_shown() {
         let (sources, file) = (Sources::of(tree::root()), "raftstore/src/epoch.rs");
-        let test = find(file, "fn each_row_compares_its_parts_both_ways_2b");
-        let (before, after) = sources.test_code_at(&Location { column: 5, ..test.clone() }).unwrap();
-        assert!(before == "    " && after.starts_with("fn each_row"), "{before}|{after}");
+        let test = find("raftstore/src/epoch/tests.rs", "fn each_row_compares_its_parts_both_ways_2b");
+        let (before, after) = sources.test_code_at(&Location { column: 4, ..test.clone() }).unwrap();
+        assert!(before == "fn " && after.starts_with("each_row"), "{before}|{after}");
 
         let marker = find(file, "2B epoch::check");
         let solution = Location { line: marker.line + 1, ..marker };
         assert_eq!(sources.exercise_at(&solution).as_deref(), Some("2B epoch::check"));
         assert_eq!((sources.test_code_at(&solution), sources.exercise_at(&test)), (None, None));
 
-        let absolute = tree::root().join(file).display().to_string();
-        for file in [absolute, format!("tests/../{file}")] {
+        let absolute = tree::root().join(&test.file).display().to_string();
+        for file in [absolute, format!("tests/../{}", test.file)] {
             assert_eq!(sources.test_code_at(&Location { file, ..test.clone() }), None);
         }
         let withholding = Sources::new(tree::root(), vec!["src/epoch.rs".to_owned()]);

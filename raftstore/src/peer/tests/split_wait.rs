@@ -65,7 +65,7 @@ impl Splitter {
     fn assert_fails(&self, expected: &str, case: &str) -> Refusal {
         let mut errors = std::mem::take(&mut *self.errors.lock().unwrap());
         let kinds = Vec::from_iter(errors.iter().map(|error| outcome::<()>(&Err(error.clone()))));
-        assert_eq!(kinds, [expected], "S-CB-ONCE: wrong responses if {case}");
+        assert!(kinds == [expected], "if {case}, the client must get {expected}, but its responses are {kinds:?}");
         assert!(!self.peer.is_splitting(), "the split must be neither proposed nor waiting if {case}");
         errors.remove(0)
     }
