@@ -238,7 +238,7 @@ fn check_conflict<R: Reader>(
     key: &Key,
     user_key: &Bytes,
 ) -> Result<()> {
-    // lab:begin 4B prewrite::check_conflict  hint="a write conflict if the key has a write record of any kind after start_ts, or any record of this transaction; with the addition, another transaction's commit at exactly start_ts conflicts only if it stands for this one's rollback"
+    // lab:begin 4B prewrite::check_conflict  hint="a write conflict if the key has a write record of any kind after start_ts, or any record of this transaction; with the addition, a commit in the snapshot is no conflict, but a rollback always is"
     let start_ts = txn.start_ts();
     // Another transaction's commit at exactly `start_ts` is in this transaction's snapshot.
     let is_seen = |(commit_ts, write): &(u64, Write)| {
