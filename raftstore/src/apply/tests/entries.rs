@@ -217,6 +217,17 @@ fn a_snapshot_includes_the_entries_that_are_still_in_the_batch_2c() {
 }
 
 #[test]
+fn a_snapshot_after_a_new_leaders_no_op_has_its_term() {
+    let region = region(&[11, 12, 13]);
+    let mut applier = Applier::of(&region);
+    applier.apply([applier.write(6, &region, raw_put("d")), (no_op(7, TERM + 1), Waiting::Nobody)]);
+    applier.run([snapshot_request(&Ticket::default(), 5, 5)]).unwrap();
+
+    let Ok(Task::Generate(generate)) = applier.background.try_recv() else { panic!("no GenerateTask was sent") };
+    assert_eq!((generate.index, generate.term), (7, TERM + 1));
+}
+
+#[test]
 fn a_snapshot_is_generated_only_if_the_term_of_its_index_is_known_2c() {
     for (applied, term, is_known) in [(8, TERM, true), (8, 0, false), (7, TERM, false)] {
         let case = format!("the worker has just loaded applied index 8; the request has index {applied}, term {term}");
