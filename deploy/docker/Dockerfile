@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/docker/Dockerfile --build-arg TINYKV_COMMIT="$(git rev-parse --short=7 HEAD)" -t tinykv:0.1.5 .
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 # A layer of its own, so that a change of the sources does not install the packages again.
 COPY Cargo.toml ./

@@ -59,7 +59,7 @@ fn timestamps() -> Result<f64> {
 
 fn measure(regions: u64) -> Result<()> {
     println!("\n{regions} regions on {STORES} stores");
-    let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name("../../tmp"))?;
+    let folder = tempfile::tempdir_in(std::env::current_exe()?.with_file_name("../../../../../tmp"))?;
     let mut cluster = Cluster::open(RocksEngine::open(folder.path(), RocksOptions::kv())?, OPTIONS)?;
     for id in 1..=STORES {
         cluster.put_store(&Store { id, address: format!("store-{id}:20160"), ..Default::default() })?;

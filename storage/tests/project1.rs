@@ -316,7 +316,7 @@ struct Quota(AtomicUsize);
 
 impl MemoryQuota for Quota {
     fn take(&self, bytes: usize) -> storage::Result<()> {
-        let taken = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
+        let taken = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
         taken.map(drop).map_err(|limit| Error::ValueTooLarge { len: bytes, limit })
     }
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 fn ctl(arguments: &[&str]) -> (Option<i32>, String) {
-    let program = std::env::current_exe().unwrap().with_file_name("../tinykv-ctl");
+    let program = std::env::current_exe().unwrap().with_file_name("../../../../tinykv-ctl");
     let output = Command::new(program).env_clear().args(arguments).output().expect("run tinykv-ctl");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
@@ -44,7 +44,7 @@ fn a_keyspace_is_rejected_where_it_would_be_ignored() {
 
 #[test]
 fn an_empty_keyspace_name_issues_no_unlimited_certificates() {
-    let directory = std::env::current_exe().unwrap().with_file_name("../../tmp/empty-keyspace");
+    let directory = std::env::current_exe().unwrap().with_file_name("../../../../../tmp/empty-keyspace");
     let (code, said) = ctl(&["certificates", directory.to_str().unwrap(), "--keyspace", ""]);
     assert!(code == Some(1) && said.contains("invalid keyspace names"), "{code:?} {said}");
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 fn tinykv(arguments: &[&str]) -> (Option<i32>, String) {
-    let program = std::env::current_exe().unwrap().with_file_name("../tinykv");
+    let program = std::env::current_exe().unwrap().with_file_name("../../../../tinykv");
     let output = Command::new(program).env_clear().args(arguments).output().expect("run tinykv");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }

@@ -17,7 +17,7 @@ use proto::metapb::Store;
 use slog::{Discard, Logger, o};
 
 pub(crate) fn program() -> PathBuf {
-    std::env::current_exe().unwrap().with_file_name("../tinykv-scheduler")
+    std::env::current_exe().unwrap().with_file_name("../../../../tinykv-scheduler")
 }
 
 /// A running scheduler; killed when the test ends early.

@@ -118,7 +118,7 @@ fn with_definitions(page: &str, reference: &str) -> Option<String> {
 /// The id and the definition in a table row.
 fn definition(row: &str) -> Option<(&str, &str)> {
     let (id, rest) = row.strip_prefix("| ")?.split_once(" | ")?;
-    Some((id.trim_end_matches(" *"), rest.split_once(" |")?.0)).filter(|_| !id.contains(char::is_lowercase))
+    (!id.contains(char::is_lowercase)).then_some((id.trim_end_matches(" *"), rest.split_once(" |")?.0))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::ctl::{Output, Result, rebuild_scheduler};
 const PROGRAM: &str = "tinykv-scheduler";
 
 /// [`rebuild_scheduler`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
-/// next to the current executable (or one directory up, as in a cargo target directory) or on the `PATH`.
+/// next to the current executable, one directory up, among the programs of a test's cargo profile, or on the `PATH`.
 ///
 /// # Errors
 /// Those of [`rebuild_scheduler`], or that the program cannot be run.
@@ -69,6 +69,8 @@ fn run(directory: &Path, request: &Request) -> io::Result<RestoreResponse> {
 
 fn locate() -> io::Result<PathBuf> {
     let current = std::env::current_exe()?;
-    let mut nearby = current.ancestors().skip(1).take(2).map(|directory| directory.join(PROGRAM));
+    // Cargo puts tests into PROFILE/build/PACKAGE/HASH/out.
+    let profile = current.ancestors().nth(4).filter(|it| it.ends_with("build")).and_then(Path::parent);
+    let mut nearby = current.ancestors().skip(1).take(2).chain(profile).map(|directory| directory.join(PROGRAM));
     Ok(nearby.find(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into()))
 }

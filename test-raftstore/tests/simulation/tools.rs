@@ -36,7 +36,7 @@ fn the_old_names_of_flags_are_accepted_but_a_run_without_seeds_is_not() {
         &["--only", "wish:1"],
     ];
     for flags in old {
-        let program = std::env::current_exe().unwrap().with_file_name("../sim");
+        let program = std::env::current_exe().unwrap().with_file_name("../../../../sim");
         let output = Command::new(program).args(flags).args(["--seeds", "5..5"]).output().unwrap();
         // The first argument that is wrong ends the program.
         let printed = String::from_utf8_lossy(&output.stderr);

@@ -29,7 +29,7 @@ impl Load {
             let longest_pause = self.longest_pause(500);
             self.spawn(async move {
                 let mut number = 0;
-                for round in 0_u64.. {
+                for round in 0..=u64::MAX {
                     sleep(Duration::from_millis(rng.within(0..=longest_pause))).await;
                     let key = |number: u64| Bytes::from(format!("{name}/{id}/{number:08}"));
                     let read = if rng.chance(500) { number } else { number - rng.within(0..=number.min(RECENT_KEYS)) };

@@ -41,7 +41,7 @@ impl Load {
                 let (key, reads, writes) = (Bytes::from(key.clone()), reads.clone(), writes.clone());
                 let (mut rng, longest_pause) = (self.rng(&format!("register {id}")), self.longest_pause(500));
                 self.spawn(async move {
-                    for round in 0_u64.. {
+                    for round in 0..=u64::MAX {
                         tokio::time::sleep(Duration::from_millis(rng.within(1..=longest_pause))).await;
                         let read = client.execute(Operation::Get { key: key.clone() });
                         if let Some(Answer::Value(expected)) = reads.measure(read).await

@@ -178,7 +178,7 @@ impl Member for Ours {
             later: std::mem::take(&mut ready.persisted_messages).iter().map(packet).collect(),
             reads: ready.read_states.iter().map(|read| (read.index, read.request_ctx.to_vec())).collect(),
         };
-        self.current = Some(ready).filter(|_| self.form == Form::Sync);
+        self.current = (self.form == Form::Sync).then_some(ready);
         Some(work)
     }
 

@@ -14,7 +14,7 @@ if [[ -d tests/processes ]]; then package=tests/processes; fi
 
 find "$package/tests" "${tools[@]}" -name '*.rs' -exec sed -i -E \
   -e 's|env!\("CARGO_BIN_EXE_([a-z-]+)"\)|\&(std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1")|' \
-  -e 's|std::env::current_exe\(\).unwrap\(\).with_file_name\("\.\./(tinykv[a-z-]*)"\)|std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1"|' \
+  -e 's|std::env::current_exe\(\).unwrap\(\).with_file_name\("[./]+(tinykv[a-z-]*)"\)|std::env::var("TINYKV_PROGRAMS").unwrap() + "/\1"|' \
   -e 's|env!\("CARGO_TARGET_TMPDIR"\)|std::env::temp_dir().display().to_string()|' \
   -e 's|env!\("CARGO_MANIFEST_DIR"\)|"../server"|' {} +
 for root in "$package/tests/processes/main.rs" "${tools[@]}"; do
@@ -30,8 +30,10 @@ cargo test --no-run --locked -p "${package##*/}" --test processes --target-dir "
 cp "$(sed -n 's|.*"executable":"\([^"]*/processes-[^"]*\)".*|\1|p' artifacts.json)" "$output/processes"
 # The tools' own tests need only the standard library and tempfile, which the process tests use too.
 tempfile=$(sed -n 's|.*"\([^"]*/libtempfile-[^"]*[.]rlib\)".*|\1|p' artifacts.json | tail -n 1)
+# Each crate has a directory of its own.
+mapfile -t search_paths < <(sed -n 's|.*"\([^"]*\)/lib[^"/]*[.]rlib".*|-Ldependency=\1|p' artifacts.json)
 for root in "${tools[@]}"; do
   CARGO_PKG_VERSION=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
     rustc --test --edition 2024 --allow unused --cfg 'feature="backup"' --extern "tempfile=$tempfile" \
-    -L "dependency=${tempfile%/*}" "${root#./}" -o "$output/$(basename "${root%/tests/*}")"
+    "${search_paths[@]}" "${root#./}" -o "$output/$(basename "${root%/tests/*}")"
 done

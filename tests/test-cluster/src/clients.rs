@@ -31,12 +31,14 @@ pub async fn own(schedulers: Vec<String>) -> Client {
 }
 
 /// The official raw client. Makes one attempt to connect.
+#[expect(clippy::result_large_err, reason = "the error type is tikv-client's")]
 pub async fn raw(schedulers: Vec<String>, config: Config) -> tikv_client::Result<RawClient> {
     let client = RawClient::new_with_config(schedulers, with_timeout(config)).await?;
     Ok(if limits::are_strict() { client } else { client.with_backoff(BACKOFF) })
 }
 
 /// The official transactional client. Makes one attempt to connect. [`optimistic`] sets a transaction's retry budget.
+#[expect(clippy::result_large_err, reason = "the error type is tikv-client's")]
 pub async fn txn(schedulers: Vec<String>) -> tikv_client::Result<TransactionClient> {
     TransactionClient::new_with_config(schedulers, with_timeout(Config::default())).await
 }

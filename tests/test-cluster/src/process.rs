@@ -157,7 +157,7 @@ fn isolated(program: &Path) -> Command {
 /// The output directory of the running test's profile, such as `target/debug`. Cargo tells only the test's own crate.
 pub(crate) fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the running program");
-    test.ancestors().nth(2).expect("cargo puts tests and benchmarks into PROFILE/deps").to_owned()
+    test.ancestors().nth(5).expect("cargo puts tests and benchmarks into PROFILE/build/PACKAGE/HASH/out").to_owned()
 }
 
 /// The last `lines` lines of a file.

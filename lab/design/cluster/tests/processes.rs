@@ -14,7 +14,7 @@ impl Cluster {
 
     /// The standard output after a success, and the standard error after a failure.
     fn run(&self, arguments: &str, input: &str) -> Result<String, String> {
-        let program = std::env::current_exe().unwrap().with_file_name("../my-cluster");
+        let program = std::env::current_exe().unwrap().with_file_name("../../../../my-cluster");
         let mut command = Command::new(program);
         command.arg("--data").arg(self.0.path()).args(arguments.split(' '));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

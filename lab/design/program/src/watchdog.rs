@@ -63,7 +63,7 @@ impl Watchdog {
 
     /// An expired watchdog stays expired.
     fn set(&self, periods: u64) {
-        let _ = self.periods_left.fetch_update(Relaxed, Relaxed, |left| (left > 0).then_some(periods));
+        let _ = self.periods_left.try_update(Relaxed, Relaxed, |left| (left > 0).then_some(periods));
     }
 }
 

@@ -16,15 +16,8 @@ use crate::{
 pub const FILES: [&str; 3] = [".github/workflows/tests.yml", ".github/points.py", ".github/projects.json"];
 
 /// What a handout in Rust keeps between runs: crates and builds, but no traces, which share `target/lab` with a profile.
-pub const RUST_CACHE: &[&str] = &[
-    "~/.cargo/registry",
-    "target/*",
-    "!target/lab",
-    "target/lab/.fingerprint",
-    "target/lab/build",
-    "target/lab/deps",
-    "lab/design/*/target",
-];
+pub const RUST_CACHE: &[&str] =
+    &["~/.cargo/registry", "target/*", "!target/lab", "target/lab/build", "lab/design/*/target"];
 
 /// Adds the workflow for these projects to the handout in `out`. It caches the paths that match `cached`.
 pub fn write(out: &Path, projects: &[Project], cached: &[&str]) -> Result<()> {

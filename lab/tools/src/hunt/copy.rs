@@ -45,19 +45,21 @@ pub fn touch_changed(root: &Path) -> Result<()> {
     catalogue::pack(&record, &digests)
 }
 
-/// Copies the build of a profile, without its programs but xtask, and the incremental state, which is tied to its path.
+/// Copies the build of a profile, without the incremental state, which is tied to its path. Of its programs, only
+/// xtask and the build scripts are copied.
 pub fn build(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
+    // The directory `out` beside a `run` belongs to a build script, which may rewrite its files.
+    let is_compiler_output = from.ends_with("out") && !from.with_file_name("run").exists();
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (name, source, metadata) = (entry.file_name(), entry.path(), entry.metadata()?);
         let (copy, extension) = (to.join(&name), source.extension().unwrap_or_default());
-        let is_in_deps = from.ends_with("deps");
-        let is_shared = is_in_deps && (extension == "rlib" || extension == "rmeta");
-        let is_program = (is_in_deps || from.ends_with("debug"))
+        let is_shared = is_compiler_output && (extension == "rlib" || extension == "rmeta");
+        let is_program = (is_compiler_output || from.ends_with("debug"))
             && metadata.is_file()
             && extension.is_empty()
-            && !name.to_string_lossy().starts_with("xtask");
+            && !["xtask", "build_script"].iter().any(|kept| name.to_string_lossy().starts_with(kept));
         if is_program || name == "incremental" {
             continue;
         }

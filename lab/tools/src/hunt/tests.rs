@@ -53,8 +53,10 @@ fn a_copy_does_not_point_at_the_bug_and_shares_no_file_that_cargo_rewrites() {
     let (root, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let names = ["a/bug.rs", "a/other.rs", "b/lib.rs", "lab/given.pack", "tests/mutants/a.toml", catalogue::PACK]
         .map(str::to_owned);
-    let built = ["t/deps/a.rlib", "t/deps/a.rmeta", "t/deps/a.d", "t/.fingerprint/a/lib-a"];
-    for file in names.iter().map(String::as_str).chain(built).map(|name| root.path().join(name)) {
+    let built =
+        ["t/1/out/a.rlib", "t/1/out/a.rmeta", "t/1/out/build_script_build", "t/2/out/probe.rlib", "t/2/run/stdout"];
+    let program = "t/1/out/a-1";
+    for file in names.iter().map(String::as_str).chain(built).chain([program]).map(|name| root.path().join(name)) {
         tree::write(&file, "old").unwrap();
         fs::File::open(file).unwrap().set_modified(UNIX_EPOCH).unwrap();
     }
@@ -64,7 +66,8 @@ fn a_copy_does_not_point_at_the_bug_and_shares_no_file_that_cargo_rewrites() {
     let [bug, other, unchanged] = [0, 1, 2].map(|at| metadata(&names[at]).modified().unwrap());
     assert!(bug == other && bug > unchanged && unchanged == UNIX_EPOCH);
     assert!(!out.path().join("lab").exists() && !out.path().join("tests").exists());
-    assert_eq!(built.map(metadata).map(|it| (it.nlink(), it.mtime())), [(2, 0), (2, 0), (1, 0), (1, 0)]);
+    assert_eq!(built.map(metadata).map(|it| (it.nlink(), it.mtime())), [(2, 0), (2, 0), (1, 0), (1, 0), (1, 0)]);
+    assert!(!out.path().join(program).exists());
 
     copy::touch_changed(out.path()).unwrap();
     fs::rename(root.path().join(&names[0]), out.path().join(&names[0])).unwrap();

@@ -94,7 +94,8 @@ pub fn without_tests(code: &str) -> (String, Vec<String>) {
         let module = item.after("mod").filter(|name| matches!(name, TokenTree::Ident(_)) && item.is_test_code());
         if module.is_some() || item.attributes().any(|it| it == "[test]") {
             // Inner attributes belong to the file.
-            let inner = item.0.chunks_exact(3).take_while(|it| is(&it[0], "#") && is(&it[1], "!")).count();
+            let inner =
+                item.0.as_chunks().0.iter().take_while(|[hash, bang, _]| is(hash, "#") && is(bang, "!")).count();
             let (Some(first), Some(last)) = (item.0.get(3 * inner), item.0.last()) else { continue };
             let bytes = first.span().byte_range().start..last.span().byte_range().end;
             rest.replace_range(bytes.clone(), &spaces(&code[bytes]));

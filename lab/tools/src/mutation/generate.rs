@@ -154,10 +154,13 @@ impl<'a> Finder<'a> {
     }
 
     fn match_expression(&mut self, node: &ExprMatch) {
-        let is_wildcard = |arm: &Arm| matches!(arm.pat, Pat::Wild(_)) && arm.guard.is_none();
+        let is_wildcard = |arm: &Arm| matches!(arm.pat, Pat::Wild(_));
         for arm in &node.arms {
-            let pattern = self.quote(&arm.pat);
-            if let Some((_, guard)) = &arm.guard {
+            let (pattern, guard) = match &arm.pat {
+                Pat::Guard(guarded) => (self.quote(&guarded.pat), Some(&guarded.guard)),
+                pattern => (self.quote(pattern), None),
+            };
+            if let Some(guard) = guard {
                 self.force(guard, true);
                 self.force(guard, false);
             } else if !is_wildcard(arm) && node.arms.iter().any(is_wildcard) {
@@ -195,10 +198,14 @@ impl Visit<'_> for Finder<'_> {
         }
     }
 
-    // Constants, patterns and types cannot be switched at run time.
+    // Constants, types and patterns cannot be switched at run time, but a pattern's guard can.
     fn visit_item_const(&mut self, _: &syn::ItemConst) {}
-    fn visit_pat(&mut self, _: &Pat) {}
     fn visit_type(&mut self, _: &syn::Type) {}
+    fn visit_pat(&mut self, node: &Pat) {
+        if let Pat::Guard(guarded) = node {
+            self.visit_expr(&guarded.guard);
+        }
+    }
 
     fn visit_stmt(&mut self, node: &Stmt) {
         if is_passive(node) {
@@ -371,14 +378,15 @@ pub(super) mod tests {
     #[test]
     fn arms_guards_and_fields_are_mutated() {
         let expected = [
-            "force `g` to true",
-            "force `g` to false",
+            "force `!g` to true",
+            "force `!g` to false",
             "delete the arm `B`",
             "do nothing in the arm `B`",
+            "delete ! in `!g`",
             "delete the field `x` of `S`",
             "replace true with false in `x: true,`",
         ];
-        assert_eq!(changes("match v { A if g => {} B => s.go(), _ => S {\nx: true,\n..s } }"), expected);
+        assert_eq!(changes("match v { A if !g => {} B => s.go(), _ => S {\nx: true,\n..s } }"), expected);
     }
 
     #[test]

@@ -175,7 +175,6 @@ impl Runner {
         if let Some(wrapper) = &self.wrapper {
             cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
         }
-        // Cargo before 1.91 ignores this, and compiles the dependencies again.
         if self.shares_build_directory() {
             cargo.env("CARGO_BUILD_BUILD_DIR", tree::target());
         }

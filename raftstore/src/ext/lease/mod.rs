@@ -89,7 +89,7 @@ impl Lease {
     /// Never shortens the lease, because responses may be reordered. Another thread may just have ended it.
     pub(crate) fn extend(&self, until: u64) {
         let extended = |before: u64| (before != 0).then_some(before.max(until));
-        let _has_ended = self.until.fetch_update(Ordering::Release, Ordering::Relaxed, extended);
+        let _has_ended = self.until.try_update(Ordering::Release, Ordering::Relaxed, extended);
     }
 
     pub(crate) fn end(&self) {

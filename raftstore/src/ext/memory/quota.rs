@@ -59,7 +59,7 @@ impl Quota {
 
     /// Saturates, because a driver may give the apply worker tasks that no peer has charged.
     pub(super) fn release(&self, bytes: u64) {
-        let _ = self.used.fetch_update(Relaxed, Relaxed, |used| Some(used.saturating_sub(bytes)));
+        self.used.update(Relaxed, Relaxed, |used| used.saturating_sub(bytes));
     }
 }
 

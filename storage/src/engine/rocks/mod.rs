@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::{ColumnFamily, DB, Range, ReadOptions, WriteOptions};
+use rocksdb_library as _; // its build script compiles the C++ library
 
 pub use cursor::RocksCursor;
 pub use expiry_filter::Expiry;

@@ -53,7 +53,7 @@ impl Testbed {
     /// Sets up everything, but starts no member.
     pub async fn prepare(settings: &Settings) -> Result<Self> {
         let options = Options::default().schedulers(3).stores(5).store_config(STORE_CONFIG).scheduler_args(Vec::new());
-        // The default parent is right only for tests, which are one directory deeper in `target`.
+        // The default parent is right only for tests, which are deeper in `target`.
         let parent = std::env::current_exe()?.ancestors().nth(2).ok_or("the driver is outside `target`")?.join("tmp");
         let cluster = Cluster::prepare_with_proxies(options.parent(parent)).await;
         let tools = Tools::new(&cluster);

@@ -48,7 +48,7 @@ fn main() {
         .warm_up_time(Duration::from_secs_f64(seconds / 4.0))
         .measurement_time(Duration::from_secs_f64(seconds))
         .output_directory(
-            &std::env::current_exe().expect("the path of this program").with_file_name("../../tmp/criterion"),
+            &std::env::current_exe().expect("the path of this program").with_file_name("../../../../../tmp/criterion"),
         )
         .configure_from_args();
 

@@ -88,7 +88,7 @@ impl Engine for FileEngine {
 fn pairs(table: &Table, start: &[u8], end: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Error> {
     let end = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
     let mut pairs = Vec::new();
-    for pair in table.range::<&[u8]>((Bound::Included(start), end))? {
+    for pair in table.range((Bound::Included(start), end))? {
         let (key, value) = pair?;
         pairs.push((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(value.value())));
     }

@@ -129,7 +129,7 @@ async fn balance(shared: Rc<Shared>) {
     // By region id: when it may have its next transfer.
     let mut transfers = BTreeMap::new();
     // A store may report a change only ten ticks later. Until then, the counts of peers and leaders are not current.
-    for round in 1_u64.. {
+    for round in 1..=u64::MAX {
         shared.runtime.sleep(PERIOD).await;
         let (status, now) = (shared.status(), shared.runtime.now());
         let mut may_start = round.is_multiple_of(7);

@@ -113,6 +113,7 @@ fn values(pairs: impl Iterator<Item = KvPair>) -> Values {
 
 impl Transaction {
     /// The client hides a lock's `for_update_ts`, so the history gets a snapshot from after the locks.
+    #[expect(clippy::result_large_err, reason = "the error type is tikv-client's")]
     async fn lock(&mut self, keys: &[Bytes]) -> tikv_client::Result<(Values, u64)> {
         let mut locked = Values::new();
         for key in keys {
