@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := overview
-export PATH := $(HOME)/.cargo/bin:$(PATH)
+export PATH := $(HOME)/.cache/tinykv/bin:$(HOME)/.cargo/bin:$(PATH)
 ifdef CARGO_PROFILE_QUICK_DEBUG # its released name
 export CARGO_PROFILE_DEV_DEBUG ?= $(CARGO_PROFILE_QUICK_DEBUG)
 endif

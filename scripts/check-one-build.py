@@ -22,7 +22,7 @@ class Unit(NamedTuple):
     target: str
     settings: str
     features: str
-    dependencies: frozenset["Unit"]
+    dependencies: frozenset[Unit]
 
 
 def units_of(build: str) -> set[Unit]:

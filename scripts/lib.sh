@@ -8,6 +8,10 @@ readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv) PROGR
 # The scripts work on clusters of their own, not on the one that the user's tools are set up for.
 unset TINYKV_SCHEDULER TINYKV_KEYSPACE TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
 
+# Where scripts/setup.sh links Go and Python if the machine's own are too old.
+readonly TOOLCHAINS=$HOME/.cache/tinykv/bin
+export PATH="$TOOLCHAINS:$PATH"
+
 # Prints one line on stderr and ends the script.
 die() {
   printf 'error: %s\n' "$*" >&2

@@ -55,7 +55,8 @@ lint_javascript() {
   # The scripts of a page share one scope.
   sources_among "$@" | directories | while read -r directory; do
     mapfile -t scripts < <(find "$directory" -maxdepth 1 -regex '.*\.[cm]?js' ! -name '*.config.*')
-    ignoring_exempt '' tsc --allowJs --checkJs --noEmit --skipLibCheck --target es2023 --pretty false "${scripts[@]}"
+    ignoring_exempt '' tsc --allowJs --checkJs --strict false --noEmit --skipLibCheck --target es2023 --pretty false \
+      "${scripts[@]}"
   done
 }
 
@@ -81,8 +82,8 @@ lint_python() {
   sources_among "$@" | sed "\\|^$lab/|d" | xargs -r -d '\n' -n 1 "${mypy[@]}"
   if [[ -d $lab ]]; then
     # The starters' packages have the same names as the reference solutions'.
-    "${mypy[@]}" --python-version 3.10 --exclude "$lab/(starter|tests)/" "$lab"
-    "${mypy[@]}" --python-version 3.10 "$lab/tinykv" "$lab/starter"
+    "${mypy[@]}" --exclude "$lab/(starter|tests)/" "$lab"
+    "${mypy[@]}" "$lab/tinykv" "$lab/starter"
   fi
 }
 

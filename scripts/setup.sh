@@ -17,19 +17,19 @@
 #   browser     Chromium, for the tests of web pages
 #   monitoring  Prometheus and promtool, for the tests of the alert rules
 #   s3          rclone 1.65 or later, whose S3 server the backup tests use
-#   released    Python 3, ip and jq, which run the commands of the released manuals
+#   released    Python, ip and jq, which run the commands of the released manuals
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
-#   dist-test   lintian, systemd-analyze, zsh and Python 3, which check the packages
+#   dist-test   lintian, systemd-analyze, zsh and Python, which check the packages
 #   deployments for root: debootstrap, and with it and conda the engines that deploy/test/install.sh lists
 #   kube-apiserver  Kubernetes' API server from conda-forge, and openssl for its key
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
-#   python      Python 3, for solutions in Python and the tests that run them
-#   go          Go 1.22 or later, for solutions in Go
-#   java        a JDK and Maven, for the Java client
-#   venv        Python 3 with virtual environments, for the Python client
+#   python      Python, for solutions in Python, the tests that run them, and the scripts
+#   go          Go, for solutions in Go and the Go clients
+#   java        checks for a JDK and Maven, for the Java client
+#   venv        virtual environments of Python 3.11, the only version for which the Python client has a wheel
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -38,10 +38,15 @@ source scripts/lib.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
 RUST_NEEDED=$(minimum_rust_version)
-readonly RUST_NEEDED
+readonly RUST_NEEDED PYTHON_NEEDED=3.15 GO_NEEDED=1.27 JAVA_NEEDED=25 MAVEN_NEEDED=3.10
 
 has() {
   command -v "$1" >/dev/null
+}
+
+#   is_at_least MINIMUM VERSION
+is_at_least() {
+  [[ -n $2 ]] && printf '%s\n' "$1" "$2" | sort -V -C
 }
 
 is_root() {
@@ -79,8 +84,7 @@ has_rust() {
   local version
   has cargo || return 1
   version=$(cargo --version 2>/dev/null | cut -d' ' -f2) || return 1
-  [[ -n $version ]] || return 1
-  printf '%s\n' "$RUST_NEEDED" "$version" | sort -V -C
+  is_at_least "$RUST_NEEDED" "$version"
 }
 
 # Ends the script if there is a cargo that does not run as one. Only its owner knows why: whoever put it there may have meant it, so
@@ -133,7 +137,6 @@ missing_packages() {
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
       monitoring) if ! has prometheus || ! has promtool; then echo prometheus; fi ;;
       released)
-        if ! has python3; then echo python3; fi
         if ! has ip; then echo iproute2; fi
         if ! has jq; then echo jq; fi
         ;;
@@ -142,19 +145,13 @@ missing_packages() {
         if ! has gnuplot; then echo gnuplot-nox; fi
         if ! has jq; then echo jq; fi
         ;;
-      python) if ! has python3; then echo python3; fi ;;
-      venv) if ! python3 -c 'import ensurepip' 2>/dev/null; then echo python3-venv; fi ;;
-      java)
-        if ! has javac; then echo default-jdk-headless; fi
-        if ! has mvn; then echo maven; fi
-        ;;
+      venv) if has python3.11 && ! python3.11 -c 'import ensurepip' 2>/dev/null; then echo python3.11-venv; fi ;;
       dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
       dist-test)
         if ! has lintian; then echo lintian; fi
         if ! has systemd-analyze; then echo systemd; fi
         if [[ ! -x /bin/kill ]]; then echo procps; fi # for the units' ExecReload
         if ! has zsh; then echo zsh; fi
-        if [[ ! -x /usr/bin/python3 ]]; then echo python3; fi # for the solution that the packaged tester runs
         ;;
       deployments)
         is_root || die "the deployment tests create namespaces and cgroups, which requires root; run them as root"
@@ -164,7 +161,6 @@ missing_packages() {
         if [[ ! -e /usr/share/keyrings/debian-archive-keyring.gpg ]]; then echo debian-archive-keyring; fi
         if ! has dpkg-scanpackages; then echo dpkg-dev; fi
         if ! has mount; then echo mount; fi
-        if ! has python3; then echo python3; fi
         ;;
       kube-apiserver)
         [[ -n $(conda_client) || -x $(kube_apiserver) ]] ||
@@ -184,9 +180,8 @@ missing_packages() {
       lint-shell | lint-javascript | lint-go | lint-python | lint-deployment)
         if ! has flock; then echo util-linux; fi
         if [[ $task == lint-shell && -z $(conda_client) ]] && ! has shellcheck; then echo shellcheck; fi
-        if [[ $task == lint-javascript ]] && ! has npm; then echo npm; fi
         ;;
-      book | go | s3) ;; # see install_mdbook, install_go and install_rclone
+      book | go | java | python | s3) ;; # the distributions' packages are too old; see the end of this file
       etcd) if ! has etcd; then echo etcd-server; fi ;;
       *) die "unknown setup task '$task'; valid tasks: git rocksdb cluster raft-peer etcd-client etcd chart book fixtures browser monitoring s3 released api notices dist dist-test deployments kube-apiserver chaos grading go python java venv lint-{shell,javascript,go,python,deployment}" ;;
     esac
@@ -287,22 +282,55 @@ install_rclone() {
   has_s3_server || die "the installed rclone has no S3 server; install rclone 1.65 or later from https://rclone.org"
 }
 
-has_go() {
-  has go && printf '%s\n' go1.22 "$(go env GOVERSION)" | sort -V -C
+# Makes a program the one that the targets and scripts find, and leaves the user's own PATH alone.
+#   link_toolchain PROGRAM
+link_toolchain() {
+  mkdir -p "$TOOLCHAINS"
+  ln -sf "$1" "$TOOLCHAINS"
+  hash -r
 }
 
-# A distribution's default Go may be too old. Ubuntu 22.04 has a later one outside PATH, and the linters bring theirs.
+has_go() {
+  has go && is_at_least "go$GO_NEEDED" "$(go env GOVERSION)"
+}
+
 install_go() {
-  mkdir -p "$HOME/.cargo/bin"
-  if grep -qsx 'UBUNTU_CODENAME=jammy' /etc/os-release; then
-    install_packages golang-1.22-go
-    ln -sf /usr/lib/go-1.22/bin/go "$HOME/.cargo/bin/go"
+  bash scripts/setup.sh lint-go
+  link_toolchain "$(linters_folder)/bin/go"
+  has_go || die "the installed Go is too old; install Go $GO_NEEDED or later from https://go.dev/dl"
+}
+
+has_python() {
+  has python3 && is_at_least "Python $PYTHON_NEEDED" "$(python3 --version)"
+}
+
+# uv downloads a build of Python. It is itself a Python package, which the distribution's older Python can install.
+install_python() {
+  local directory=${TOOLCHAINS%/*}/python-$PYTHON_NEEDED python
+  local remedy="install Python $PYTHON_NEEDED or later, and put it first in PATH as python3"
+  say "installing Python $PYTHON_NEEDED into $directory"
+  # An interrupted installation may have left it.
+  rm -rf "$directory"
+  if [[ -n $(conda_client) ]]; then
+    create_conda_environment "$directory" "python=$PYTHON_NEEDED" || die "$(conda_client) failed; $remedy"
+    python=$directory/bin/python3
   else
-    bash scripts/setup.sh lint-go
-    ln -sf "$(linters_folder)/bin/go" "$HOME/.cargo/bin/go"
+    if ! python3 -c 'import ensurepip' 2>/dev/null; then install_packages python3-venv; fi
+    export UV_PYTHON_INSTALL_DIR=$directory
+    {
+      python3 -m venv "$directory/uv" &&
+        "$directory/uv/bin/pip" install -q --disable-pip-version-check uv &&
+        "$directory/uv/bin/uv" python install --no-bin "$PYTHON_NEEDED" &&
+        python=$("$directory/uv/bin/uv" python find --managed-python --system "$PYTHON_NEEDED")
+    } || die "uv could not download Python; $remedy"
   fi
-  hash -r
-  has_go || die "the installed Go is too old; install Go 1.22 or later from https://go.dev/dl"
+  link_toolchain "${python%/*}/python3"
+  has_python || die "the installed Python does not run; $remedy"
+}
+
+has_java() {
+  has javac && is_at_least "javac $JAVA_NEEDED" "$(javac --version)" &&
+    has mvn && is_at_least "$MAVEN_NEEDED" "$(mvn --quiet --batch-mode --version)"
 }
 
 wanted=$(missing_packages "$@")
@@ -319,6 +347,10 @@ check_cargo_runs
 if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
 if [[ " $* " == *" go "* ]] && ! has_go; then install_go; fi
+if [[ " $* " =~ \ (python|released|dist-test|deployments|lint-python)\  ]] && ! has_python; then install_python; fi
+if [[ " $* " == *" java "* ]] && ! has_java; then
+  die "the Java client needs JDK $JAVA_NEEDED and Maven $MAVEN_NEEDED or later; install them, and put them in PATH"
+fi
 if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
 if [[ " $* " == *" kube-apiserver "* && ! -x $(kube_apiserver) ]]; then install_kube_apiserver; fi
 if [[ " $* " == *" deployments "* ]]; then

@@ -48,7 +48,7 @@ build_java() {
   for artifact in org.tikv:tikv-client-java:3.3.5 org.slf4j:slf4j-api:1.7.36; do
     mvn -q -B dependency:copy -DoutputDirectory="$BUILT/java" -Dartifact="$artifact"
   done
-  javac -proc:none -cp "$BUILT/java/*" -d "$BUILT/java" tests/clients/java/Call.java
+  javac --release 25 -proc:none -cp "$BUILT/java/*" -d "$BUILT/java" tests/clients/java/Call.java
 }
 
 # Runs the other clients through a proxy that injects faults.

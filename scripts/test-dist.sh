@@ -63,10 +63,11 @@ check_manual() {
 
 # Runs the tester of each package outside the tree, without Rust on the PATH.
 check_tester() {
-  local prefix report
+  local prefix report python
+  python=$(python3 -c 'import sys; print(sys.executable)')
   cp -R lab/design/languages/python "$scratch/student"
   for prefix in "$scratch/tarball" "$scratch/deb/usr"; do
-    report=$(cd "$scratch/student" && env -i PATH=/usr/bin:/bin SEEDS=0 PROGRAM='python3 -B -m tinykv raft' \
+    report=$(cd "$scratch/student" && env -i PATH=/usr/bin:/bin SEEDS=0 PROGRAM="'$python' -B -m tinykv raft" \
       "$prefix/bin/tinykv-tester" test-project design-mixed --milestone 1) || die "the tester in $prefix fails: $report"
     [[ $report == *" tests passed, "* ]] || die "the tester in $prefix prints no points: $report"
     compgen -G "$prefix/share/man/man1/tinykv-tester.1*" >/dev/null || die "$prefix lacks the tester's man page"

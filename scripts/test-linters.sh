@@ -33,7 +33,7 @@ check() {
 write app/old.js 'const shared = 1; shared.missing(unknown);'
 write app/old.py 'import os\nSHARED: int = ""'
 write app/old.go 'package app\nfunc old(a int) { a = a }'
-write app/go.mod 'module app\n\ngo 1.21'
+write app/go.mod 'module app\n\ngo 1.27'
 printf '%s\n' app/old.{js,py,go} >>scripts/linters/exempt.txt
 
 check shell app/new.sh '#!/bin/sh\ncd app' SC2164

@@ -26,7 +26,7 @@ machine() {
   say "$1"
   rm -rf "$home"
   mkdir -p "$home"/{bin,mocks,.cargo/bin}
-  for name in cut dirname env ln sed sh sort true; do ln -s "$(type -P "$name")" "$home/bin"; done
+  for name in cut dirname env ln mkdir rm sed sh sort true; do ln -s "$(type -P "$name")" "$home/bin"; done
   for name in bzip2 cc git unshare xz; do mock "$name"; done
   for name in curl wget; do mock "$name" 'echo "ln -s ../../mocks/cargo ~/.cargo/bin"'; done
   mock apt-cache 'echo "  Candidate: 1.27.1-3"'
@@ -99,7 +99,39 @@ machine "a failure of apt-get matters only for a required package" cargo cc
 mock id 'echo 0'
 mock apt-get 'exit 100'
 succeeds
-fails_with 'apt-get failed' python
+fails_with 'apt-get failed' api
+
+machine "a recent Python is used as it is" cargo cc python3
+mock python3 'echo Python 3.15.0'
+succeeds python
+not_called 'python3 -m'
+
+machine "an old Python is replaced for the targets, but not for the user" cargo cc micromamba python3
+mock python3 'echo Python 3.9.2'
+mock new-python 'echo Python 3.15.0'
+mock micromamba 'mkdir -p "$5/bin" && ln -s ~/mocks/new-python "$5/bin/python3"'
+succeeds python
+[[ $("$home/.cache/tinykv/bin/python3") == "Python 3.15.0" && ! -e $home/.cargo/bin/python3 ]] ||
+  die "setup.sh did not link the new Python into the cache alone"
+
+machine "without a conda client, uv downloads Python" cargo cc python3
+mock python3 'case $2 in venv) mkdir -p "$3/bin" && ln -s ~/mocks/pip ~/mocks/uv "$3/bin" ;; "") echo Python 3.10.12 ;; esac'
+mock pip
+mock uv 'exit 2'
+fails_with 'uv could not download Python; install Python 3.15' python
+mock new-python 'echo Python 3.15.0'
+mock uv 'case $2 in
+  install) ln -s ~/mocks/new-python "$UV_PYTHON_INSTALL_DIR/python3" ;;
+  find) echo "$UV_PYTHON_INSTALL_DIR/python3.15" ;;
+esac'
+succeeds python
+
+machine "an old JDK is named" cargo cc javac mvn
+mock javac 'echo javac 17.0.15'
+mock mvn 'echo 3.10.3'
+fails_with 'needs JDK 25' java
+mock javac 'echo javac 25.0.3'
+succeeds java
 
 say "only a shared target directory is refused"
 #   claim TREE [TARGET]

@@ -19,6 +19,9 @@ jobs:
     timeout-minutes: 90 # Only a run that passes fills the cache, so a run without it must have time to finish.
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # A cache is saved only under a new key, so the key names all that its contents depend on.
       - run: mkdir target && rustc -vV >target/compiler
       - uses: actions/cache@v4

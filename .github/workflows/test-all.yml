@@ -35,6 +35,14 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # The API check compiles the released commits.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v5
+        if: matrix.part == 'clients'
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: actions/cache/restore@v4
         if: matrix.part != 'deployments'
         with:

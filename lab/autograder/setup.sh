@@ -13,7 +13,7 @@ chmod 700 .
 
 export HOME=${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}
 export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
-export PATH=$HOME/.cargo/bin:$CARGO_HOME/bin:$PATH CARGO_TARGET_DIR=$bundle/target
+export PATH=$HOME/.cache/tinykv/bin:$HOME/.cargo/bin:$CARGO_HOME/bin:$PATH CARGO_TARGET_DIR=$bundle/target
 # A container shows all of its host's processors, but does not have the memory to compile on them.
 export CARGO_BUILD_JOBS=2
 

@@ -11,6 +11,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
       # A new image can have a new compiler, which cannot use the old builds.
       - run: echo "IMAGE=$ImageVersion" >>"$GITHUB_ENV"
       - id: cache

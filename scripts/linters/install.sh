@@ -3,7 +3,7 @@
 # shellcheck shell=bash
 
 readonly SHELLCHECK_VERSION=0.11.0 ACTIONLINT_VERSION=1.7.12 KUSTOMIZE_VERSION=5.8.1 COMPOSE_VERSION=5.5.1
-readonly GO_VERSION=1.26.8
+readonly GO_VERSION=1.27.5
 LINTERS=$(linters_folder)
 readonly LINTERS
 
@@ -37,7 +37,7 @@ install_javascript_linters() {
   mkdir "$1"
   cp scripts/linters/package{,-lock}.json "$1"
   (cd "$1" && npm ci --engine-strict --ignore-scripts --include=dev --no-audit --no-fund --loglevel=error) ||
-    die "npm could not install ESLint and TypeScript; they need Node.js 18.18 or later, and this is $(node --version)"
+    die "npm could not install ESLint and TypeScript; they need Node.js 26 or later, from https://nodejs.org"
   link_linters "$1"/node_modules/.bin/{eslint,tsc}
 }
 

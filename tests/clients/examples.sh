@@ -35,8 +35,7 @@ follow() {
   program=$(code_block "${language,,}" <<<"$section")
   [[ $program == *"$ADDRESS"* ]] || die "the example in $language does not connect to $ADDRESS"
   case $language in
-    Go | Java) bash scripts/setup.sh "${language,,}" ;;
-    Python) bash scripts/setup.sh venv ;;
+    Go | Java | Python) bash scripts/setup.sh "${language,,}" ;;
   esac
   mkdir "$scratch/$language"
   cd "$scratch/$language"

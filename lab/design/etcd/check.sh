@@ -8,8 +8,7 @@ source scripts/lib.sh
 
 readonly MODULE=lab/design/etcd STALE_READS=(m7_reads_are_fresh_raft)
 
-scripts/setup.sh lint-go # the library needs a newer Go than students do
-PATH=$(linters_folder)/bin:$PATH
+scripts/setup.sh go
 tester=$(bash scripts/tester.sh)
 out=$(target_folder)/etcd-raft
 

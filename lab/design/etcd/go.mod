@@ -1,10 +1,10 @@
 module tinykv.test/etcd
 
-go 1.26
+go 1.27
 
 require (
 	go.etcd.io/raft/v3 v3.7.0
-	google.golang.org/protobuf v1.36.11
+	google.golang.org/protobuf v1.36.12
 	lab v0.0.0
 )
 

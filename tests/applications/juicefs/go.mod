@@ -1,6 +1,6 @@
 module tinykv.test/juicefs
 
-go 1.25.0
+go 1.27
 
 require (
 	github.com/juicedata/juicefs v1.4.1

@@ -10,7 +10,6 @@ source scripts/lib.sh
 
 readonly SOURCE=tests/applications/juicefs
 
-# The linters' pinned Go, because the task `go` accepts versions that are too old for JuiceFS.
-bash scripts/setup.sh lint-go
-"$(linters_folder)/bin/go" -C "$SOURCE" build -tags "$(paste -sd , "$SOURCE/build-tags.txt")" -o "$DATA/juicefs-test" .
+bash scripts/setup.sh go
+go -C "$SOURCE" build -tags "$(paste -sd , "$SOURCE/build-tags.txt")" -o "$DATA/juicefs-test" .
 "$DATA/juicefs-test" >"$DATA/logs/juicefs.log"

@@ -1,6 +1,6 @@
 module tinykv.test/clients
 
-go 1.25.12
+go 1.27
 
 require (
 	github.com/pingcap/kvproto v0.0.0-20260608025309-50b863799195

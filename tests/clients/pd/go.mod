@@ -1,6 +1,6 @@
 module tinykv.test/pd
 
-go 1.25.12
+go 1.27
 
 require (
 	github.com/pingcap/kvproto v0.0.0-20260724054804-059694ae4472

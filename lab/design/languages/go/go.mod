@@ -1,3 +1,3 @@
 module lab
 
-go 1.22
+go 1.27

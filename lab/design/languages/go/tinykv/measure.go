@@ -50,8 +50,8 @@ func (v visited) indirectSize(value reflect.Value) int {
 			size = v.totalSize(value.Elem())
 		}
 	case reflect.Struct:
-		for i := range value.NumField() {
-			size += v.indirectSize(value.Field(i))
+		for _, field := range value.Fields() {
+			size += v.indirectSize(field)
 		}
 	case reflect.Array:
 		for i := range value.Len() {

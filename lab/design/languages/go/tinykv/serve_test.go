@@ -13,7 +13,7 @@ func play(t *testing.T, project string, session func(*connection), script string
 	t.Helper()
 	input := fmt.Sprintf(`{"op":"hello","project":%q,"version":1}`+"\n", project)
 	want := `{"op":"return","value":1}` + "\n"
-	for _, line := range strings.Split(strings.TrimSpace(script), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(script), "\n") {
 		if direction, text, _ := strings.Cut(strings.TrimSpace(line), " "); direction == ">" {
 			input += text + "\n"
 		} else {

@@ -15,7 +15,7 @@ class Request:
         return json.dumps({"sequence": self.sequence, "command": command_to_dict(self.command)})
 
     @staticmethod
-    def decode(text: str) -> "Request":
+    def decode(text: str) -> Request:
         fields = json.loads(text)
         return Request(fields["sequence"], command_from_dict(fields["command"]))
 
@@ -29,5 +29,5 @@ class Response:
         return json.dumps({"sequence": self.sequence, "result": self.result})
 
     @staticmethod
-    def decode(text: str) -> "Response":
+    def decode(text: str) -> Response:
         return Response(**json.loads(text))

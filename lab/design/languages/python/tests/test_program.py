@@ -83,8 +83,8 @@ class ProgramTest(unittest.TestCase):
             self.assert_fails(run(project, starter, call), "NotImplementedError: milestone 1")
 
     def test_an_old_python_is_rejected(self):
-        result = python(TOP, "-c", "import sys; sys.version_info = (3, 9, 0); import tinykv")
-        self.assert_fails(result, "needs Python 3.10 or later")
+        result = python(TOP, "-c", "import sys; sys.version_info = (3, 14, 0); import tinykv")
+        self.assert_fails(result, "needs Python 3.15 or later")
 
     def test_the_unit_test_in_the_manual_passes(self):
         page = (TOP.parents[3] / "docs/lab/design/python.md").read_text(encoding="utf-8")
