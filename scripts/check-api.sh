@@ -27,7 +27,7 @@ esac
 readonly RELEASES
 readonly EXCEPTIONS=tests/released/api-exceptions.txt
 # Each version reads only a few versions of rustdoc's JSON format, so a new Rust release can require a newer one.
-readonly TOOL_VERSION=0.51.0
+readonly TOOL_VERSION=0.52.0
 readonly TOOL_ROOT=${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/cargo-semver-checks-$TOOL_VERSION
 readonly TOOL=$TOOL_ROOT/bin/cargo-semver-checks
 readonly PREPARE=$PWD/scripts/check-api.jq
