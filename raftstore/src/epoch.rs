@@ -9,10 +9,9 @@
 //!
 //! The rows of the extensions' commands are in `ext/hooks/admin.rs`.
 //!
-//! Counters are compared for equality, so a request that is newer than the store is rejected too. A command is checked
-//! when it is proposed and again when it is applied. The second check decides. It has the same result on every replica,
-//! because it depends only on the entry and on the region at that log index (invariant S-EPOCH-APPLY). A row must never
-//! change: replicas of different releases apply the same log.
+//! A command is checked when it is proposed and again when it is applied. The second check decides. It has the same
+//! result on every replica, because it depends only on the entry and on the region at that log index (invariant
+//! S-EPOCH-APPLY). A row must never change: replicas of different releases apply the same log.
 
 use std::collections::VecDeque;
 
@@ -70,7 +69,8 @@ impl EpochRule {
     /// # Errors
     /// [`Refusal::EpochNotMatch`] with the current region.
     pub fn check(self, region: &Region, sent: &RegionEpoch) -> Result<(), Refusal> {
-        // lab:begin 2B epoch::check  hint="Ok if each counter that this rule checks is equal in both epochs; otherwise EpochNotMatch with this region, whether the request is older or newer"
+        // lab:begin 2B epoch::check  hint="Ok if the epochs agree in what this rule checks; otherwise EpochNotMatch with this region"
+        // A newer request is rejected too: this store has not yet applied the change that its client knows.
         let current = region.region_epoch.unwrap_or_default();
         let version = !self.checks_version || current.version == sent.version;
         let conf_ver = !self.checks_conf_ver || current.conf_ver == sent.conf_ver;

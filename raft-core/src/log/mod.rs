@@ -274,7 +274,7 @@ impl<S: Storage> RaftLog<S> {
     /// The leader's commit rule (Raft paper, 5.4.2): `index` is durable on a quorum, and `term` is the leader's term.
     /// Returns true if the commit index advanced.
     pub fn maybe_commit(&mut self, index: u64, term: u64) -> bool {
-        // lab:begin 2AB log::maybe_commit  hint="commitIndex rises to index, and the result is true, only if index is above it and the entry there has the leader's term"
+        // lab:begin 2AB log::maybe_commit  hint="commitIndex rises to index, and the result is true, if that is an advance which section 5.4.2 allows"
         if index <= self.committed || !self.match_term(index, term) {
             return false;
         }

@@ -12,6 +12,8 @@
 //!
 //! The peer owns the snapshot's SST files until the worker takes them. Dropping an unused snapshot deletes them.
 
+mod covered;
+
 use std::sync::Arc;
 
 use prost::Message;

@@ -20,6 +20,7 @@ mod quota;
 #[cfg(not(core_only))]
 mod response_limit;
 mod scan;
+mod swap;
 pub mod value;
 #[cfg(not(core_only))]
 mod variants;

@@ -238,3 +238,11 @@ fn a_variable_that_a_target_does_not_take_is_an_error() {
         assert_eq!([output.status.success(), !errors.contains("*** omit ")], [is_accepted; 2], "{line}: {errors}");
     }
 }
+
+#[test]
+fn no_test_shows_an_answer_below_its_stub() {
+    for (name, file) in Markers::load(&Labs::load().unwrap()).unwrap().iter() {
+        let has_exercise = file.regions.iter().any(Region::is_exercise);
+        assert!(!(has_exercise && file.text.contains("#[test]")), "move the tests of {name} into a file of their own");
+    }
+}

@@ -20,7 +20,7 @@ use crate::{
 
 /// A log of at most this many entries is not compacted. Each compaction adds an entry, so it would never end.
 pub(crate) const ENTRIES_KEPT: u64 = 3;
-/// How many checks in a row may postpone a compaction of fewer than `log_gc_threshold` entries.
+/// A compaction of fewer than `log_gc_threshold` entries may be postponed, but only by this many checks in a row.
 const TICKS_HELD_BACK: u32 = 6;
 
 /// The state of a leader's log.
@@ -43,7 +43,6 @@ pub(crate) struct LogBounds {
 /// What a peer remembers about the compaction of its log.
 #[derive(Debug, Default)]
 pub(crate) struct LogGc {
-    held_back: u32,
     /// The term and index of the last `CompactLog` entry that a tick proposed.
     last_tick_proposal: (u64, u64),
     /// Entries before this index are deleted on disk. It is 0 after a restart, which only repeats deletions.
@@ -51,7 +50,8 @@ pub(crate) struct LogGc {
     deleting: bool,
     /// Delivered snapshots by peer id: the snapshot's index, and the tick until which the restore may take.
     delivered: BTreeMap<u64, (u64, u64)>,
-    // lab:begin FIELDS LogGc  hint="your own fields; they start as Default::default()"
+    // lab:begin FIELDS log_gc::compact_to  hint="your own fields; they start as Default::default()"
+    held_back: u32,
     // lab:end
 }
 

@@ -6,7 +6,6 @@
 //! All writes of an entry were checked against the same region version. The entry records that version, and the apply
 //! worker checks it again. So either all of them take effect or none does, on every replica.
 
-mod covered;
 pub(super) mod proposals;
 
 use proto::extpb::WriteId;

@@ -14,12 +14,12 @@ use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
 /// A difference of at most 1/`TOLERANCE` of the source's weight is not worth a move.
 const TOLERANCE: u64 = 20;
-/// How many movable regions of a store are compared for one decision.
-const CHOICE: usize = 20;
 
 /// The next replica move, or `None` if no move is useful now. The caller adds each move to the view and calls again.
 pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     // lab:begin 3C balance_regions::next  hint="one move from the heaviest store that is up, has a surplus, is below its limit of moves and has a movable region; pending replicas go before followers, followers before leaders"
+    /// How many movable regions of a store are compared for one decision.
+    const CHOICE: usize = 20;
     let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| store.health == Health::Up).collect();
     stores.sort_by_key(|store| std::cmp::Reverse(store.weight));
     let emptiest = stores.iter().rfind(|store| !view.is_at_incoming_limit(store.id))?.weight;

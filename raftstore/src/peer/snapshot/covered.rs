@@ -1,12 +1,11 @@
 //! The proposals of a peer that restores a snapshot, and so never sees the entries at their indexes.
 
-use super::proposals::Proposals;
-use crate::{refusal::Refusal, snapshot::SnapshotId};
+use crate::{peer::write::proposals::Proposals, refusal::Refusal, snapshot::SnapshotId};
 
 impl Proposals {
     /// Fails the proposals that a snapshot makes obsolete. The result of one that the snapshot covers is unknown. One
     /// that can no longer be committed is stale.
-    pub(super) fn fail_covered(&mut self, id: SnapshotId) {
+    pub(crate) fn fail_covered(&mut self, id: SnapshotId) {
         for proposal in std::mem::take(&mut self.proposed) {
             match proposal.index > id.index {
                 true if proposal.term >= id.term => self.proposed.push_back(proposal),
