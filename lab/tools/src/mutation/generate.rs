@@ -380,9 +380,9 @@ pub(super) mod tests {
         let expected = [
             "force `!g` to true",
             "force `!g` to false",
+            "delete ! in `!g`",
             "delete the arm `B`",
             "do nothing in the arm `B`",
-            "delete ! in `!g`",
             "delete the field `x` of `S`",
             "replace true with false in `x: true,`",
         ];
