@@ -155,6 +155,7 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
         Ok((name.clone(), text))
     };
     snapshot.texts = snapshot.texts.iter().map(adapt).collect::<Result<_>>()?;
+    manifests::remove_unused_dependencies(&mut snapshot.texts)?;
     Ok(snapshot)
 }
 
@@ -164,24 +165,16 @@ fn as_given_code(code: &str) -> String {
     code.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("// lab:")).collect()
 }
 
-/// The workspace's `Cargo.toml`, with only the members, dependencies and profiles that these files need.
+/// The workspace's `Cargo.toml`, with only the members and profiles that these files need.
 fn workspace_manifest(text: &str, files: &Files) -> Result<String> {
     let invalid = |reason: String| Error::Usage(format!("Cargo.toml is not a valid workspace manifest: {reason}"));
     let mut manifest: Table = toml::from_str(text).map_err(|error| invalid(error.to_string()))?;
-    let members: Vec<&String> =
-        files.iter().filter(|(name, _)| name.ends_with("/Cargo.toml")).map(|(_, text)| text).collect();
-    let is_named = |package: &str| {
-        let (dependency, name) = (format!("\n{package}.workspace"), format!("\nname = \"{package}\""));
-        let with_options = format!("\n{package} = {{ workspace");
-        members.iter().any(|text| [&dependency, &with_options, &name].iter().any(|part| text.contains(*part)))
-    };
     let workspace = table(&mut manifest, "workspace").map_err(invalid)?;
     if let Some(Value::Array(listed)) = workspace.get_mut("members") {
         listed.retain(|member| member.as_str().is_some_and(|path| files.contains_key(&format!("{path}/Cargo.toml"))));
     }
     workspace.remove("default-members");
     workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
-    table(workspace, "dependencies").map_err(invalid)?.retain(|package, _| is_named(package));
     table(&mut manifest, "profile").map_err(invalid)?.retain(|name, _| PROFILES.contains(&name));
     Ok(manifest.to_string())
 }

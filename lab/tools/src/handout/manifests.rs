@@ -42,14 +42,8 @@ fn is_missing(name: &str, dependency: &Item, files: &Texts) -> bool {
 }
 
 /// The manifest of the package in `directory`, whose remaining source is `code`, without unused targets, features and
-/// dependencies. The dependencies that stay are added to `used`.
-pub fn package(
-    directory: &str,
-    code: &Texts,
-    files: &Texts,
-    off: &[String],
-    used: &mut BTreeSet<String>,
-) -> Result<String> {
+/// dependencies.
+pub fn package(directory: &str, code: &Texts, files: &Texts, off: &[String]) -> Result<String> {
     let name = format!("{directory}/Cargo.toml");
     let (mut manifest, workspace) = (parse(&name, &files[&name])?, parse("Cargo.toml", &files["Cargo.toml"])?);
     for (kind, place) in [("bin", "src/bin"), ("test", "tests"), ("bench", "benches"), ("example", "examples")] {
@@ -67,20 +61,18 @@ pub fn package(
         enabled.extend(is_on(feature).then(|| list.to_string()));
         is_on(feature)
     });
-    let mut keep = |package: &str, dependency: &mut Item| {
+    let keep = |package: &str, dependency: &mut Item| {
         let identifier = package.replace('-', "_");
         let uses = [format!("{identifier}::"), format!("use {identifier}"), format!("use ::{identifier}")];
         let is_named = code.values().any(|text| uses.iter().any(|it| text.contains(it)));
         let is_enabled = enabled.contains(&format!("dep:{package}\"")) || enabled.contains(&format!("\"{package}/"));
         let shared = workspace["workspace"]["dependencies"].get(package);
-        let stays = (is_enabled || is_named && dependency.get("optional").is_none())
+        (is_enabled || is_named && dependency.get("optional").is_none())
             && !is_missing(&name, dependency, files)
-            && !shared.is_some_and(|it| is_missing("Cargo.toml", it, files));
-        used.extend(stays.then(|| package.to_owned()));
-        stays
+            && !shared.is_some_and(|it| is_missing("Cargo.toml", it, files))
     };
-    let mut prune = |parent: &mut Item| {
-        DEPENDENCIES.iter().for_each(|kind| retain(parent, &[kind], &mut keep));
+    let prune = |parent: &mut Item| {
+        DEPENDENCIES.iter().for_each(|kind| retain(parent, &[kind], keep));
         retain(parent, &[], |_, it| !it.as_table().is_some_and(|table| table.is_empty()));
     };
     retain(manifest.as_item_mut(), &["target"], |condition, tables| {
@@ -111,15 +103,31 @@ pub fn without_features(name: &str, text: &str) -> Result<String> {
     Ok(manifest.to_string())
 }
 
-/// The workspace's manifest with only the members among `files`, the `used` dependencies and these `profiles`.
-pub fn workspace(files: &Texts, used: &BTreeSet<String>, profiles: &[&String]) -> Result<String> {
+/// The workspace's manifest with only the members among `files`, and these `profiles`.
+pub fn workspace(files: &Texts, profiles: &[&String]) -> Result<String> {
     let mut manifest = parse("Cargo.toml", &files["Cargo.toml"])?;
     let top = manifest.as_item_mut();
     retain_strings(&mut top["workspace"]["members"], |path| files.contains_key(&format!("{path}/Cargo.toml")));
     retain(top, &["workspace"], |key, _| key != "exclude" && key != "default-members");
-    retain(top, &["workspace", "dependencies"], |package, _| used.contains(package));
     retain(top, &["profile"], |name, _| profiles.iter().any(|it| *it == name));
     Ok(manifest.to_string())
+}
+
+/// Removes the workspace's dependencies that no package among `files` inherits, of which cargo would warn.
+pub(crate) fn remove_unused_dependencies(files: &mut Texts) -> Result<()> {
+    let mut inherited = BTreeSet::new();
+    for (name, text) in files.iter().filter(|(name, _)| name.ends_with("/Cargo.toml")) {
+        let manifest = parse(name, text)?;
+        let targets = manifest.get("target").and_then(Item::as_table_like).into_iter().flat_map(|it| it.iter());
+        let parents = targets.map(|(_, tables)| tables).chain([manifest.as_item()]);
+        let tables = parents.flat_map(|parent| DEPENDENCIES.map(|kind| parent.get(kind)?.as_table_like())).flatten();
+        let dependencies = tables.flat_map(|table| table.iter()).filter(|(_, it)| it.get("workspace").is_some());
+        inherited.extend(dependencies.map(|(package, _)| package.to_owned()));
+    }
+    let mut manifest = parse("Cargo.toml", &files["Cargo.toml"])?;
+    retain(manifest.as_item_mut(), &["workspace", "dependencies"], |package, _| inherited.contains(package));
+    files.insert("Cargo.toml".to_owned(), manifest.to_string());
+    Ok(())
 }
 
 /// The workspace's manifest without the profile settings of packages that `lock` lacks, of which cargo would warn.

@@ -254,6 +254,7 @@ fn cut_to_release(mut files: Snapshot, labs: &Labs, release: Option<&[Project]>)
     }
     files.retain(|name| !name.starts_with(partial::DIRECTORY));
     subset::link_crates(&mut files.texts);
+    manifests::remove_unused_dependencies(&mut files.texts)?;
     let paths: BTreeSet<_> = files.names().flat_map(|name| Path::new(name).ancestors()).map(Path::to_owned).collect();
     let exists = |name: &str| paths.contains(Path::new(name));
     for (name, text) in &mut files.texts {

@@ -116,7 +116,7 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     let graded = projects.iter().flat_map(|project| &project.tests).map(|test| test.name.clone());
     let graded = graded.chain([hunt::workload::TEST.to_owned()]).collect();
     let off = &Vec::from_iter(releases.of(later).flat_map(|it| &it.features).chain(&releases.features_off).cloned());
-    let (mut kept, mut used) = (BTreeMap::new(), BTreeSet::new());
+    let mut kept = BTreeMap::new();
     for directory in files.texts.keys().filter_map(|name| name.strip_suffix("/Cargo.toml")) {
         let mut modules = Modules { available: &files.texts, off, found: BTreeMap::new() };
         for name in files.texts.keys() {
@@ -125,7 +125,7 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
             }
         }
         let code = ungraded::remove(&modules.found, &graded, &types)?;
-        let manifest = manifests::package(directory, &code, &files.texts, off, &mut used)?;
+        let manifest = manifests::package(directory, &code, &files.texts, off)?;
         kept.extend(code.into_iter().chain([(format!("{directory}/Cargo.toml"), manifest)]));
     }
     // The data of ungraded tests goes with them.
@@ -133,7 +133,7 @@ pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result
     files.retain(|name| !name.ends_with(".rs") && !is_test_data(name));
     files.texts.extend(kept);
     let profiles: Vec<&String> = releases.of(projects).flat_map(|it| &it.profiles).collect();
-    files.texts.insert("Cargo.toml".to_owned(), manifests::workspace(&files.texts, &used, &profiles)?);
+    files.texts.insert("Cargo.toml".to_owned(), manifests::workspace(&files.texts, &profiles)?);
     Ok(())
 }
 

@@ -246,3 +246,14 @@ fn no_test_shows_an_answer_below_its_stub() {
         assert!(!(has_exercise && file.text.contains("#[test]")), "move the tests of {name} into a file of their own");
     }
 }
+
+#[test]
+fn the_workspace_keeps_only_the_dependencies_that_a_package_inherits() {
+    let workspace = "[workspace.dependencies]\nby-path = '1'\nplain = '1'\nunix = '1'\nunused = '1'\n";
+    let package = "[dependencies]\nby-path = { path = 'b' }\nplain.workspace = true\n\
+                   [target.'cfg(unix)'.dev-dependencies]\nunix = { workspace = true }\n";
+    let files = [("Cargo.toml", workspace), ("a/Cargo.toml", package)];
+    let mut files = BTreeMap::from(files.map(|(name, text)| (name.to_owned(), text.to_owned())));
+    manifests::remove_unused_dependencies(&mut files).unwrap();
+    assert_eq!(files["Cargo.toml"], "[workspace.dependencies]\nplain = '1'\nunix = '1'\n");
+}
