@@ -99,3 +99,19 @@ fn a_finished_restore_emits_one_event_and_reloads_the_region_2c() {
     let is_reloaded = effects.apply.iter().any(|work| matches!(work, ApplyWork::Reload(REGION)));
     assert!(is_reloaded, "effects.apply has no ApplyWork::Reload for the region");
 }
+
+#[test]
+fn a_stale_peer_leaves_once_and_not_during_a_restore_3b() {
+    let store = Fixture::new();
+    let (mut peer, _) = receiver(&store, &region(&[11, 12, 13]));
+    let leaves = |peer: &mut Peer<MemEngine>| {
+        let mut effects = Effects::default();
+        peer.start_destroy("test", &mut effects);
+        effects.apply.iter().any(|work| matches!(work, ApplyWork::Destroy(_)))
+    };
+    assert!(!leaves(&mut peer) && peer.is_serving(), "a running restore would write after the tombstone");
+    let id = SnapshotId { region_id: REGION, term: 6, index: 20 };
+    peer.on_snapshot_restored(id, false, &mut Effects::default()).unwrap();
+    assert!(leaves(&mut peer), "a peer whose restore has failed must be able to leave");
+    assert!(!leaves(&mut peer), "that peer must not be destroyed a second time");
+}
