@@ -44,7 +44,8 @@ async function ask(list) {
   } catch (error) {
     // The stores have panicked. What is left of them is of no use.
     simulator = null;
-    return { broken: { rule: 'PANIC', means: 'the code under test panicked', details: read() || String(error) }, done: list.length - 1 };
+    const details = read() || String(error), [, rule] = details.match(/invariant ([A-Z-]+)/) ?? [];
+    return { broken: rule ? { rule, details } : { rule: 'PANIC', means: 'the code under test panicked', details }, done: list.length - 1 };
   }
 }
 

@@ -28,11 +28,11 @@ Object.assign(SCENARIOS, {
   },
   'a-snapshot': {
     title: '2C: compaction and a snapshot', scene: 'compacting', stores: 3, list: ['stages', 'wait 2000', 'crash follower', ...[1, 2, 3, 4, 5].flatMap(count => [`put count ${count}`, 'wait 200'])],
-    story: ['A follower is down, and the leader keeps the entries that it has missed. But this log is too long at nine entries.', '<b>Write</b> and press <b>Next change</b>, until the events show a <b>compaction</b>. Then <b>Restart</b> the follower, and press <b>Next change</b>: how does it get the data of the discarded entries?'],
+    story: ['A follower is down, and the leader keeps the entries that it has missed. But once the log has nine entries, the leader compacts it anyway.', '<b>Write</b> and press <b>Next change</b>, until the events show a <b>compaction</b>. Then <b>Restart</b> the follower, and press <b>Next change</b>: how does it get the data of the discarded entries?'],
   },
   'a-move': {
     title: '3B: a move and a split under writes', stores: 4, list: ['wait 2000', 'writes', 'wait 600'],
-    story: ['Clients keep writing <b>apple</b> and <b>plum</b>. Press <b>Play</b>.', 'Move a replica: under <b>⋯</b>, add one on store 4, wait until it votes, and remove that of store %leader, the leader. Then enter the key <b>m</b>, and press <b>Split</b>. Which entries do these changes add to the log? Does any write fail?'],
+    story: ['Clients keep writing <b>apple</b> and <b>plum</b>. Press <b>Play</b>.', 'Move a replica: under <b>⋯</b>, add one on store 4, wait until it votes, and remove that of store %leader, the leader. Then enter the key <b>m</b>, and press <b>Split</b>. Pause after each change: which entries has it added to the log, and do the writes go on?'],
   },
   'two-sides': {
     title: '3B: network partition', stores: 5, list: ['wait 2000', 'add 4', 'wait 2500', 'add 5', 'wait 2500', 'cut 1 3', 'cut 1 4', 'cut 1 5', 'cut 2 3', 'cut 2 4', 'cut 2 5'],

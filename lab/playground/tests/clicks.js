@@ -131,6 +131,10 @@ try {
   check('a panic is told', $('verdict').textContent.includes('PANIC'));
   await click($('back'));
   check('and what was before it can be seen', $('verdict').textContent === 'all invariants hold' && leaders().length > 0);
+  simulator = { ...simulator, answer_length: () => 0, show() { throw new Error('invariant S-TOMB: no tombstone'); } };
+  await click($('step'));
+  check('a panic names its invariant', $('verdict').textContent.startsWith('Violated: S-TOMB.'));
+  await click($('back'));
 
   await open('elect');
   simulator = { ...simulator, answer_length: () => 0, show() { throw new Error('not yet implemented: 2AA: election::tick_election'); } };
