@@ -124,9 +124,10 @@ pub(crate) fn remove_unused_dependencies(files: &mut Texts) -> Result<()> {
         let dependencies = tables.flat_map(|table| table.iter()).filter(|(_, it)| it.get("workspace").is_some());
         inherited.extend(dependencies.map(|(package, _)| package.to_owned()));
     }
-    let mut manifest = parse("Cargo.toml", &files["Cargo.toml"])?;
+    let Some(text) = files.get_mut("Cargo.toml") else { return Ok(()) };
+    let mut manifest = parse("Cargo.toml", text)?;
     retain(manifest.as_item_mut(), &["workspace", "dependencies"], |package, _| inherited.contains(package));
-    files.insert("Cargo.toml".to_owned(), manifest.to_string());
+    *text = manifest.to_string();
     Ok(())
 }
 
