@@ -174,6 +174,10 @@ fn workspace_manifest(text: &str, files: &Files) -> Result<String> {
         listed.retain(|member| member.as_str().is_some_and(|path| files.contains_key(&format!("{path}/Cargo.toml"))));
     }
     workspace.remove("default-members");
+    // A solution need not use every crate that it is given.
+    table(workspace, "lints")
+        .map_err(invalid)?
+        .insert("cargo".to_owned(), toml::toml!(unused_dependencies = "allow").into());
     workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
     table(&mut manifest, "profile").map_err(invalid)?.retain(|name, _| PROFILES.contains(&name));
     Ok(manifest.to_string())
