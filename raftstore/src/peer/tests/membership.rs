@@ -19,6 +19,7 @@ use crate::{
     membership,
     message::{ApplyWork, DestroyTask, Waiting},
     peer::lifecycle::destroy::Lifecycle,
+    snapshot::SnapshotId,
 };
 
 #[derive(Default)]
@@ -162,6 +163,17 @@ fn start_destroy_stops_the_peer_and_queues_one_task_3b() {
     assert_eq!(conf_ver, 5, "the task of an uninitialised peer must have the conf_ver that the peer has seen");
     assert!(!peer.is_serving(), "a peer that leaves must stop at once");
     assert!(start_destroy(&mut peer).is_none(), "a peer that has stopped must not be destroyed a second time");
+}
+
+#[test]
+fn an_uninitialised_peer_stays_until_the_restore_of_its_split_has_ended() {
+    let mut peer = uninitialized();
+    peer.on_split_off(&region(&[21, 12, 13]), false);
+    round(&mut peer);
+    assert!(start_destroy(&mut peer).is_none(), "a running restore would write after the tombstone");
+    let id = SnapshotId { region_id: REGION, term: 5, index: 5 };
+    peer.on_snapshot_restored(id, false, &mut Effects::default()).unwrap();
+    assert!(start_destroy(&mut peer).is_some(), "a peer whose restore has failed must be able to leave");
 }
 
 #[test]
