@@ -147,7 +147,7 @@ pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
     let has = |path: &str| snapshot.names().any(|name| Path::new(name).starts_with(path));
     let adapt = |(name, text): (&String, &String)| {
         let text = match name.rsplit_once('.') {
-            Some(("Cargo", "toml")) => workspace_manifest(text, &snapshot.texts)?,
+            Some(("Cargo", "toml")) => workspace_manifest(&snapshot.texts)?,
             Some((_, "md")) => subset::without_dead_links(name, text, has),
             Some((_, "rs")) => subset::without_missing_modules(name, &as_given_code(text), has),
             _ => text.clone(),
@@ -166,23 +166,13 @@ fn as_given_code(code: &str) -> String {
 }
 
 /// The workspace's `Cargo.toml`, with only the members and profiles that these files need.
-fn workspace_manifest(text: &str, files: &Files) -> Result<String> {
-    let invalid = |reason: String| Error::Usage(format!("Cargo.toml is not a valid workspace manifest: {reason}"));
-    let mut manifest: Table = toml::from_str(text).map_err(|error| invalid(error.to_string()))?;
-    let workspace = table(&mut manifest, "workspace").map_err(invalid)?;
-    if let Some(Value::Array(listed)) = workspace.get_mut("members") {
-        listed.retain(|member| member.as_str().is_some_and(|path| files.contains_key(&format!("{path}/Cargo.toml"))));
+fn workspace_manifest(files: &Files) -> Result<String> {
+    let profiles = PROFILES.map(str::to_owned);
+    // Parsing drops the comments, which describe the whole tree.
+    let mut manifest: Table = toml::from_str(&manifests::workspace(files, &profiles.each_ref())?)
+        .map_err(|error| Error::Usage(format!("Cargo.toml is not a valid workspace manifest: {error}")))?;
+    if let Some(Value::Table(workspace)) = manifest.get_mut("workspace") {
+        workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
     }
-    workspace.remove("default-members");
-    // A solution need not use every crate that it is given.
-    table(workspace, "lints")
-        .map_err(invalid)?
-        .insert("cargo".to_owned(), toml::toml!(unused_dependencies = "allow").into());
-    workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
-    table(&mut manifest, "profile").map_err(invalid)?.retain(|name, _| PROFILES.contains(&name));
     Ok(manifest.to_string())
-}
-
-fn table<'a>(parent: &'a mut Table, key: &str) -> std::result::Result<&'a mut Table, String> {
-    parent.get_mut(key).and_then(Value::as_table_mut).ok_or_else(|| format!("it has no table `{key}`"))
 }
