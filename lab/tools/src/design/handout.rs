@@ -173,6 +173,10 @@ fn workspace_manifest(files: &Files) -> Result<String> {
         .map_err(|error| Error::Usage(format!("Cargo.toml is not a valid workspace manifest: {error}")))?;
     if let Some(Value::Table(workspace)) = manifest.get_mut("workspace") {
         workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
+        if let Some(Value::Table(lints)) = workspace.get_mut("lints") {
+            // A solution need not use every crate that it is given.
+            lints.insert("cargo".to_owned(), toml::toml!(unused_dependencies = "allow").into());
+        }
     }
     Ok(manifest.to_string())
 }

@@ -83,15 +83,11 @@ pub fn package(directory: &str, code: &Texts, files: &Texts, off: &[String]) -> 
         applies
     });
     prune(manifest.as_item_mut());
-    if let Some(lints) = manifest.get_mut("lints").filter(|lints| lints.get("workspace").is_none()) {
-        allow_unused_dependencies(lints);
+    if directory == "test-raftstore" {
+        // In the early handouts, only a test uses mimalloc.
+        manifest["lints"]["cargo"] = Item::Table(Table::from_iter([("unused_dependencies", "allow")]));
     }
     Ok(manifest.to_string())
-}
-
-/// Keeps cargo from asking a student to remove a dependency that only a test or an exercise still to write uses.
-fn allow_unused_dependencies(lints: &mut Item) {
-    lints["cargo"] = Item::Table(Table::from_iter([("unused_dependencies", "allow")]));
 }
 
 /// A manifest whose features are empty, without optional dependencies and dev-dependencies.
@@ -118,7 +114,6 @@ pub fn workspace(files: &Texts, profiles: &[&String]) -> Result<String> {
     retain_strings(&mut top["workspace"]["members"], |path| files.contains_key(&format!("{path}/Cargo.toml")));
     retain(top, &["workspace"], |key, _| key != "exclude" && key != "default-members");
     retain(top, &["profile"], |name, _| profiles.iter().any(|it| *it == name));
-    allow_unused_dependencies(&mut top["workspace"]["lints"]);
     Ok(manifest.to_string())
 }
 
