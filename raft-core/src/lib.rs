@@ -24,6 +24,9 @@
 //! No message from the network makes a node panic: an invalid message is logged and ignored. A violated invariant
 //! panics with its id (`R-ORDER`, `R-MONO`, ...) and the node's id. So does a storage that cannot return entries that
 //! it reported as persisted.
+//!
+//! A member whose disk was restored from a backup must not vote. [`Raft::lost_entries`] and
+//! [`Raft::conflicts_with_leader`] report the evidence for that.
 
 #![deny(missing_docs)]
 
@@ -41,6 +44,7 @@
 // | `pacer.rs` | Adapts the timeouts to slow disks and links |
 // | `deferral.rs` | Lets the application pace lagging followers |
 // | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
+// | `lost_state.rs` | Evidence that a member has lost entries or a vote |
 // | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
 // | `snapshot_request.rs` | Lets a follower request a snapshot |
 // | `priority.rs` | Election priorities |
@@ -67,6 +71,7 @@ pub mod guide;
 mod invariant;
 mod log;
 mod lost_majority;
+mod lost_state;
 pub mod membership;
 mod pacer;
 mod prevote;

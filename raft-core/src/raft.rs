@@ -90,7 +90,7 @@ pub struct Raft<S: Storage> {
     pub(crate) pending_conf_index: u64,
     /// The minimum index of the snapshot that this node has requested, 0 if none.
     pub(crate) requested_snapshot: u64,
-    /// The last term whose leader lacked entries that are committed here. Normally 0.
+    /// The last term that showed that other members have lost state. Normally 0. See `lost_state.rs`.
     pub(crate) conflict_logged_term: u64,
     /// Present if the owner paces lagging followers. See `deferral.rs`.
     pub(crate) held_followers: Option<Vec<u64>>,

@@ -235,32 +235,6 @@ impl<S: Storage> Raft<S> {
         // lab:end
     }
 
-    /// True if the leader of the current term has sent entries that conflict with entries that are committed here.
-    pub fn conflicts_with_leader(&self) -> bool {
-        self.term > 0 && self.conflict_logged_term == self.term
-    }
-
-    /// True if the leader's entries conflict with entries that are committed here. This happens only after a disk has
-    /// lost durable data, for example when it was restored from an old backup. The leader would take a response as an
-    /// acknowledgement of entries that this node does not have.
-    fn conflicts_with_committed(&mut self, append: &Message) -> bool {
-        let committed = self.log.committed();
-        if append.index >= committed {
-            return false;
-        }
-        let entries = append.entries.iter().map(|entry| (entry.index, entry.term));
-        let mut both = entries.chain([(append.index, append.log_term)]).filter(|(index, _)| *index <= committed);
-        let Some((index, _)) = both.find(|(index, term)| self.log.term(*index).is_ok_and(|own| own != *term)) else {
-            return false;
-        };
-        if self.conflict_logged_term != append.term {
-            self.conflict_logged_term = append.term;
-            error!(self.logger, "the leader lacks committed entries; keeping them and ignoring its appends";
-                "leader" => append.from, "term" => append.term, "index" => index, "committed" => committed);
-        }
-        true
-    }
-
     /// Handles an AppendEntries from the leader of the current term, unless it conflicts with committed entries.
     pub(crate) fn handle_append(&mut self, append: Message) {
         if self.conflicts_with_committed(&append) {

@@ -63,6 +63,7 @@ impl<S: Storage> Raft<S> {
         if self.is_leader() {
             error!(self.logger, "R-ELECT: ignored a message from another leader of the same term";
                 "from" => message.from, "term" => message.term);
+            self.conflict_logged_term = self.term;
             return false;
         }
         if self.role != Role::Follower {

@@ -27,6 +27,7 @@ mod lab3a_corner_cases;
 mod lab3a_membership;
 mod lab3a_transfer;
 mod lost_majority;
+mod lost_state;
 mod malformed;
 mod membership;
 mod network;
