@@ -48,7 +48,12 @@ library_dependencies() (
   mkdir "$work/debian"
   touch "$work/debian/control"
   cd "$work"
-  dpkg-shlibdeps -O "$1"/usr/bin/* | sed -n 's/^shlibs:Depends=//p'
+  # A separately installed GCC puts its own libstdc++ first on the loader's path, but the package must use Debian's.
+  local triplet
+  triplet=$(dpkg-architecture --query DEB_HOST_MULTIARCH)
+  dpkg-shlibdeps -l"/lib/$triplet" -l"/usr/lib/$triplet" -O "$1"/usr/bin/* 2>warnings | sed -n 's/^shlibs:Depends=//p' ||
+    die "cannot determine the package's dependencies: $(<warnings)"
+  if grep 'found in none' warnings >&2; then die "the programs need newer libraries than Debian's; build them with its compiler"; fi
 )
 
 write_debian_package() {

@@ -1,22 +1,42 @@
 # The disruption budgets. A pod's readiness does not show whether the cluster can do without it, so each budget also
-# counts a guard, which is ready only while any one member can be stopped. An unready or missing guard pod uses up the
-# one permitted disruption. Do not delete a guard's Deployment or scale it to 0, unless you mean to override it.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: tinykv-scheduler
-  labels:
-    app.kubernetes.io/name: tinykv
-    app.kubernetes.io/component: scheduler
-spec:
-  maxUnavailable: 1
-  # Otherwise a drain that has evicted a member with a local volume would wait forever for the guard on its node.
-  unhealthyPodEvictionPolicy: AlwaysAllow
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: tinykv
-    matchExpressions:
-      - {key: app.kubernetes.io/component, operator: In, values: [scheduler, scheduler-guard]}
+# counts a guard, which is ready only while any one member can be stopped. The members alone just meet the budget, so
+# only a ready guard permits a disruption. With maxUnavailable, Kubernetes would stop counting a guard that has no pod.
+#
+# When you change replicas, change minAvailable and the list of pod numbers to match. Until then, an added pod cannot be
+# evicted, and does not count towards the others' budget.
+apiVersion: v1
+kind: List
+items:
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata:
+      name: tinykv-scheduler
+      labels: &labels
+        app.kubernetes.io/name: tinykv
+        app.kubernetes.io/component: scheduler
+    spec:
+      # The number of schedulers in the list below.
+      minAvailable: 3
+      # Otherwise a drain that has evicted a member with a local volume would wait forever for the guard on its node.
+      unhealthyPodEvictionPolicy: AlwaysAllow
+      selector:
+        matchLabels:
+          app.kubernetes.io/name: tinykv
+        matchExpressions:
+          - {key: app.kubernetes.io/component, operator: In, values: [scheduler, scheduler-guard]}
+          - {key: apps.kubernetes.io/pod-index, operator: In, values: &listed [guard, "0", "1", "2"]}
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata:
+      name: tinykv-scheduler-unlisted
+      labels: *labels
+    spec:
+      maxUnavailable: 0
+      unhealthyPodEvictionPolicy: AlwaysAllow
+      selector:
+        matchLabels: *labels
+        matchExpressions:
+          - {key: apps.kubernetes.io/pod-index, operator: NotIn, values: *listed}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -33,7 +53,9 @@ spec:
     matchLabels: *labels
   template:
     metadata:
-      labels: *labels
+      labels:
+        <<: *labels
+        apps.kubernetes.io/pod-index: guard
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -68,22 +90,39 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: tinykv-store
-  labels:
-    app.kubernetes.io/name: tinykv
-    app.kubernetes.io/component: store
-spec:
-  maxUnavailable: 1
-  # Otherwise a drain that has evicted a member with a local volume would wait forever for the guard on its node.
-  unhealthyPodEvictionPolicy: AlwaysAllow
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: tinykv
-    matchExpressions:
-      - {key: app.kubernetes.io/component, operator: In, values: [store, store-guard]}
+apiVersion: v1
+kind: List
+items:
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata:
+      name: tinykv-store
+      labels: &labels
+        app.kubernetes.io/name: tinykv
+        app.kubernetes.io/component: store
+    spec:
+      # The number of stores in the list below.
+      minAvailable: 3
+      # Otherwise a drain that has evicted a member with a local volume would wait forever for the guard on its node.
+      unhealthyPodEvictionPolicy: AlwaysAllow
+      selector:
+        matchLabels:
+          app.kubernetes.io/name: tinykv
+        matchExpressions:
+          - {key: app.kubernetes.io/component, operator: In, values: [store, store-guard]}
+          - {key: apps.kubernetes.io/pod-index, operator: In, values: &listed [guard, "0", "1", "2"]}
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata:
+      name: tinykv-store-unlisted
+      labels: *labels
+    spec:
+      maxUnavailable: 0
+      unhealthyPodEvictionPolicy: AlwaysAllow
+      selector:
+        matchLabels: *labels
+        matchExpressions:
+          - {key: apps.kubernetes.io/pod-index, operator: NotIn, values: *listed}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -100,7 +139,9 @@ spec:
     matchLabels: *labels
   template:
     metadata:
-      labels: *labels
+      labels:
+        <<: *labels
+        apps.kubernetes.io/pod-index: guard
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -1,4 +1,4 @@
-# Three schedulers. To run five, change replicas, and the list of their addresses in every manifest.
+# Three schedulers. To run five, change replicas, their budget, and the list of their addresses in every manifest.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,7 +24,7 @@ metadata:
 spec:
   serviceName: tinykv-scheduler
   replicas: 3
-  # No pod is ready without a majority, so the pods must not wait for each other. Updates still go one pod at a time.
+  # No pod is ready without a majority, so the pods must not wait for each other. Update them with roll-out.sh.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:

@@ -1,4 +1,4 @@
-# The stores. Raise replicas to add stores; before you lower it, remove them as docs/operate/containers.md describes.
+# The stores. To change replicas, follow docs/operate/containers.md: the budget must change too.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,7 +25,7 @@ metadata:
 spec:
   serviceName: tinykv-store
   replicas: 3
-  # No pod is ready without a majority, so the pods must not wait for each other. Updates still go one pod at a time.
+  # No pod is ready without a majority, so the pods must not wait for each other. Update them with roll-out.sh.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:

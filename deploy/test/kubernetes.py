@@ -18,7 +18,7 @@ from cluster import (
     recorded_backups,
     store_id,
 )
-from commands import attempt, manual, replaced, retry, run, start, stays_true, stop, wait_until
+from commands import attempt, edit, manual, replaced, retry, run, start, stays_true, stop, wait_until
 
 PAGE = "operate/containers"
 KUBECTL = "kubectl --namespace tinykv"
@@ -104,13 +104,31 @@ def dashboard(_: Writer) -> None:
         stop(forward)
 
 
-def rolling_restart(_: Writer) -> None:
-    def members() -> set[str]:
-        return {it["metadata"]["uid"] for it in get("pods --selector statefulset.kubernetes.io/pod-name")["items"]}
+def member_uids() -> set[str]:
+    return {it["metadata"]["uid"] for it in get("pods --selector statefulset.kubernetes.io/pod-name")["items"]}
 
-    before = members()
+
+def rolling_restart(_: Writer) -> None:
+    before = member_uids()
     run(manual(PAGE, "rollout restart"), seconds=900)
-    assert len(members() - before) == 6
+    assert len(member_uids() - before) == 6
+    wait_for_redundancy()
+
+
+def rollout_with_a_store_down(_: Writer) -> None:
+    """Kubernetes' own rollout would replace store 2 at once. The script waits, also after it is interrupted."""
+    others = {get(f"pod/tinykv-store-{number}")["metadata"]["uid"] for number in (1, 2)}
+    run(f"kubectl cordon node; {KUBECTL} delete pod tinykv-store-0")
+    # The guards' pods do not change, which they could not on a cordoned node.
+    setting = f"{KUBECTL} set env statefulset/tinykv-store ROLLOUT={secrets.token_hex(4)}"
+    rollout = start("rollout", f"deploy/kubernetes/roll-out.sh tinykv {setting}")
+    wait_until("the change is made", lambda: "ROLLOUT" in run(f"{KUBECTL} get statefulset/tinykv-store --output json"))
+    stays_true("the rollout waits", lambda: rollout.poll() is None and others <= member_uids(), 2 * OBSERVATION_SECONDS)
+    stop(rollout)
+    stays_true("the interrupted rollout replaces no pod", lambda: others <= member_uids(), OBSERVATION_SECONDS)
+    run("kubectl uncordon node")
+    run("deploy/kubernetes/roll-out.sh tinykv", seconds=900)
+    assert not others & member_uids()
     wait_for_redundancy()
 
 
@@ -196,15 +214,54 @@ def guards(_: Writer) -> None:
     check("tinykv-scheduler")
 
 
+def missing_guards(_: Writer) -> None:
+    """A guard has no pod, as when a quota refuses its replacement."""
+    for name in ("tinykv-store", "tinykv-scheduler"):
+        run(f"{KUBECTL} scale deployment/{name}-guard --replicas=0")
+    guard_pods = "pods --selector apps.kubernetes.io/pod-index=guard"
+    wait_until("the guards are gone", lambda: not get(guard_pods)["items"])
+
+    def is_blocked() -> bool:
+        return not may_evict("tinykv-store-0") and not may_evict("tinykv-scheduler-0")
+
+    wait_until("the budgets are closed", is_blocked, 10)
+    stays_true("no member may be evicted", is_blocked, OBSERVATION_SECONDS)
+
+    # The known bug: Kubernetes measures maxUnavailable against the controllers of the pods that exist.
+    bug = "spec: {minAvailable: null, maxUnavailable: 1}"
+    run(f"{KUBECTL} patch poddisruptionbudget/tinykv-store --type merge --patch '{bug}'")
+    wait_until("the check detects the bug", lambda: not is_blocked(), 30)
+    run(f"{KUBECTL} delete poddisruptionbudget/tinykv-store")
+    apply_manifests()
+
+
+def apply_manifests() -> None:
+    run(manual(PAGE, "roll-out.sh tinykv kubectl -n tinykv apply"), seconds=900)
+    wait_for_redundancy()
+
+
 def add_and_remove_store(_: Writer) -> None:
     scale("tinykv-store", 4)
     added = store_id("tinykv-store-3.")
     wait_until("the store has a replica", lambda: any(added in it["stores"] for it in control("region list")))
+    # The budget does not list the added pod. It permits neither that pod's eviction, nor a second one.
+    wait_for_redundancy()
+    assert not may_evict("tinykv-store-3")
+    budgets = Path("deploy/kubernetes/budgets.yaml")
+    original = budgets.read_text()
+    schedulers, separator, stores = original.partition("The number of stores")
+    stores = replaced(replaced(stores, "minAvailable: 3", "minAvailable: 4"), '"2"]', '"2", "3"]')
+    budgets.write_text(schedulers + separator + stores)
+    edit(Path("deploy/kubernetes/store.yaml"), "replicas: 3", "replicas: 4")
+    apply_manifests()
+    wait_until("the listed pod may be evicted", lambda: may_evict("tinykv-store-3"))
+
     run(f"tinykv-ctl store remove {added}")
     wait_until("the store is removed", lambda: len(control("store list")) == 3)
-    scale("tinykv-store", 3)
+    budgets.write_text(original)
+    edit(Path("deploy/kubernetes/store.yaml"), "replicas: 4", "replicas: 3")
+    apply_manifests()
     run(f"{KUBECTL} delete pvc data-tinykv-store-3")
-    wait_for_redundancy()
 
 
 def full_restart(writer: Writer) -> None:
@@ -267,10 +324,12 @@ SUITE = Suite(
         "settings": settings,
         "dashboard": dashboard,
         "rolling-restart": rolling_restart,
+        "rollout-with-a-store-down": rollout_with_a_store_down,
         "drain-during-repair": drain_during_repair,
         "replace-scheduler": replace_scheduler,
         "dns-outage": dns_outage,
         "guards": guards,
+        "missing-guards": missing_guards,
         "add-and-remove-store": add_and_remove_store,
         "full-restart": full_restart,
         "backup": backup,
