@@ -19,7 +19,7 @@ thread_local! {
     static LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
-/// Does some work, in which messages with fewer than `most` parts are decoded on this thread; a larger one ends in RESOURCE_EXHAUSTED. Returns how
+/// Does some work, in which messages with fewer than `most` parts are decoded on this thread; a larger one ends in OUT_OF_RANGE. Returns how
 /// many parts there were, too.
 pub fn bounded<T>(most: usize, work: impl FnOnce() -> T) -> (T, usize) {
     /// Puts the bound from before back, also if the work panics.
@@ -45,7 +45,7 @@ pub trait Incoming: Sized + Send + Sync + 'static {
     /// Decodes the message within the bound of the thread.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED if it has too many parts, INTERNAL if the bytes are not such a message.
+    /// OUT_OF_RANGE if it has too many parts, INTERNAL if the bytes are not such a message.
     fn read(bytes: Bytes) -> Result<Self, Status>;
 }
 
@@ -78,9 +78,7 @@ pub fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     LEFT.set(left);
     if left == 0 {
         // Whatever was decoded is not the whole message.
-        return Err(Status::resource_exhausted(
-            "the message has too many fields; send fewer keys or commands per message",
-        ));
+        return Err(Status::out_of_range("the message has too many fields; send fewer keys or commands per message"));
     }
     decoded.map_err(|error| Status::internal(error.to_string()))
 }

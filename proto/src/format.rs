@@ -27,8 +27,11 @@ pub const WRITE_SESSIONS: u32 = 7;
 /// The format in which schedulers write a large revision of the etcd API in pieces.
 pub const ETCD_PIECES: u32 = 8;
 
+/// The format in which each scheduler stores how far the others' logs have reached, and whether its own is outdated.
+pub const SCHEDULER_WITNESSES: u32 = 9;
+
 /// The format of this version.
-pub const CURRENT: u32 = ETCD_PIECES;
+pub const CURRENT: u32 = SCHEDULER_WITNESSES;
 
 const MARKER: &str = "+format.";
 

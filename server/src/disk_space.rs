@@ -4,8 +4,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use program::FreeSpace;
 use raftstore::ext::disk::{DiskState, LocalDisk};
 use slog::{Logger, error, info, warn};
 
@@ -23,6 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub struct DiskSpace {
     pub(crate) disk: Arc<LocalDisk>,
     reserve: u64,
+    lacks_inodes: Arc<AtomicBool>,
 }
 
 impl DiskSpace {
@@ -40,7 +43,7 @@ impl DiskSpace {
         stop: StopSignal,
         log: &Logger,
     ) -> Self {
-        let space = Self { disk, reserve };
+        let space = Self { disk, reserve, lacks_inodes: Arc::default() };
         metrics.disk_reserve.set(i64::try_from(reserve).unwrap_or(i64::MAX));
         if reserve > 0 {
             space.look(folder, &metrics, log);
@@ -58,10 +61,11 @@ impl DiskSpace {
     }
 
     fn look(&self, folder: &Path, metrics: &Metrics, log: &Logger) {
-        let free = match rustix::fs::statvfs(folder) {
-            Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
+        let FreeSpace { available: free, lacks_inodes, .. } = match FreeSpace::of(folder) {
+            Ok(space) => space,
             Err(error) => return warn!(log, "cannot read the free disk space"; "error" => %error),
         };
+        self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
         metrics.disk_free.set(i64::try_from(free).unwrap_or(i64::MAX));
         if let dropped @ 1.. = self.disk.take_dropped() {
             metrics.raft_dropped.with_label_values(&["disk full"]).inc_by(dropped);
@@ -74,10 +78,15 @@ impl DiskSpace {
         match now {
             DiskState::Normal => info!(log, "disk space has recovered, accepting writes"; "free_bytes" => free),
             DiskState::AlmostFull => error!(log, "the disk is almost full, rejecting new values"; "free_bytes" => free,
-                "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
+                "reserve_bytes" => self.reserve, "lacks_inodes" => lacks_inodes, "data_dir" => %folder.display()),
             _ => error!(log, "the disk is full, accepting only reads"; "free_bytes" => free,
-                "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
+                "reserve_bytes" => self.reserve, "lacks_inodes" => lacks_inodes, "data_dir" => %folder.display()),
         }
+    }
+
+    /// Whether it is inodes that limit the free space.
+    pub(crate) fn lacks_inodes(&self) -> bool {
+        self.lacks_inodes.load(Ordering::Relaxed)
     }
 
     /// Whether the disk is not full, so that followers accept all entries and snapshots.

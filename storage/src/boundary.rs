@@ -10,6 +10,11 @@ use bytes::Bytes;
 
 use crate::codec::encode_bytes;
 
+/// The longest boundary. A store's keys have at most 64 KiB, and grow when they are encoded.
+pub const MAX_BYTES: usize = 80 << 10;
+/// The most boundaries that one split adds. client-go sends up to 2,048 keys, and a raw key can need three.
+pub const MAX_PER_SPLIT: usize = 3 * 2048;
+
 /// Bytes of a group of the encoding. A marker follows each group: 0xFF minus the number of padding bytes.
 const GROUP: usize = 8;
 

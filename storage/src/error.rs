@@ -19,7 +19,7 @@ pub enum Error {
     Io { message: String },
 
     /// The disk or the configured space budget is used up; nothing was written.
-    #[error("storage is out of disk space: {message}")]
+    #[error("storage is out of disk space or inodes: {message}")]
     DiskFull { message: String },
 
     /// Bytes on disk (or in a column family) do not mean what they should.

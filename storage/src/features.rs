@@ -105,6 +105,6 @@ mod tests {
         features.clone().set(format::SECOND, true);
         assert_eq!((check(), features.exact_splits()), (Ok(()), true));
         let error = features.require_current_format("merges").unwrap_err();
-        assert!(error.to_string().contains("merges need data format 8"), "{error}");
+        assert!(error.to_string().contains("merges need data format 9"), "{error}");
     }
 }

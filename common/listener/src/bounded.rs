@@ -16,17 +16,18 @@ use crate::Counted;
 /// Messages up to this size are not counted.
 const SMALL: usize = 8 << 10;
 
-/// A service that rejects messages beyond a quota with RESOURCE_EXHAUSTED.
+/// A service that rejects messages beyond a quota with RESOURCE_EXHAUSTED, or with OUT_OF_RANGE if they never fit.
 #[derive(Clone)]
 pub struct Bounded<S> {
     service: S,
     quota: Arc<Semaphore>,
+    bytes: usize,
 }
 
 impl<S> Bounded<S> {
     /// Limits the large messages of all requests to `bytes` in total.
     pub fn new(service: S, bytes: usize) -> Self {
-        Self { service, quota: Arc::new(Semaphore::new(bytes)) }
+        Self { service, quota: Arc::new(Semaphore::new(bytes)), bytes }
     }
 }
 
@@ -40,16 +41,19 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Bounded<S
     }
 
     fn call(&mut self, request: http::Request<Body>) -> S::Future {
-        let begin = reserver(self.quota.clone());
+        let begin = reserver(self.quota.clone(), self.bytes);
         self.service.call(request.map(|body| Body::new(Counted::new(body, begin))))
     }
 }
 
 /// Reserves the length of each large message of one request, until it is called again or dropped.
-fn reserver(quota: Arc<Semaphore>) -> impl FnMut(usize) -> Result<(), Status> + Send + Unpin {
+fn reserver(quota: Arc<Semaphore>, limit: usize) -> impl FnMut(usize) -> Result<(), Status> + Send + Unpin {
     let mut reserved = None;
     move |length| {
         drop(reserved.take());
+        if length > limit {
+            return Err(Status::out_of_range(format!("the message has {length} bytes, but the limit is {limit}")));
+        }
         if length > SMALL {
             let permit = u32::try_from(length).ok().and_then(|bytes| quota.clone().try_acquire_many_owned(bytes).ok());
             let reason = "the memory quota for requests is exhausted; send fewer large requests concurrently";
@@ -66,7 +70,8 @@ mod tests {
     #[test]
     fn a_large_message_takes_room_until_the_next_one_begins_or_its_request_ends() {
         let quota = Arc::new(Semaphore::new(100_000));
-        let request = || reserver(quota.clone());
+        let request = || reserver(quota.clone(), 100_000);
+        assert_eq!(request()(100_001).unwrap_err().code(), tonic::Code::OutOfRange);
         let mut first = request();
         first(60_000).unwrap();
         assert_eq!(request()(60_000).unwrap_err().code(), tonic::Code::ResourceExhausted);

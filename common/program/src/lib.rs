@@ -1,9 +1,11 @@
-//! What the programs share: their version, lease clock and manual pages, and the parsing of flags, sizes and durations.
+//! What the programs share: their version, lease clock, disk measurement and manual pages, and the parsing of flags,
+//! sizes and durations.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
 mod characters;
 mod clock;
+mod disk;
 mod duration;
 pub mod habits;
 mod manual;
@@ -20,6 +22,7 @@ use clap::error::{ContextKind, ErrorKind};
 
 pub use characters::is_invisible;
 pub use clock::{cpu_time, lease_clock};
+pub use disk::FreeSpace;
 pub use duration::{parse_duration, parse_seconds};
 pub use question::confirm;
 pub use size::{Kilo, parse_size};

@@ -47,6 +47,34 @@ pub struct ReplicaReport {
     /// The regions in which the sender's own replica is seconds behind in applying its log, so that it could not lead soon.
     #[prost(uint64, repeated, tag = "4")]
     pub unapplied: ::prost::alloc::vec::Vec<u64>,
+    /// The sender has begun to shut down.
+    #[prost(bool, tag = "5")]
+    pub is_stopping: bool,
+    /// With `lacks_space`: the bytes that it must free before it takes writes again.
+    #[prost(uint64, tag = "6")]
+    pub missing_bytes: u64,
+    /// It is inodes that limit its free space, and not bytes.
+    #[prost(bool, tag = "7")]
+    pub lacks_inodes: bool,
+    /// The conf changes that its leaders have rejected since its last report.
+    #[prost(message, repeated, tag = "8")]
+    pub rejected: ::prost::alloc::vec::Vec<RejectedChange>,
+    /// The regions in which its replica has committed entries that the leader lacks.
+    #[prost(uint64, repeated, tag = "9")]
+    pub diverged: ::prost::alloc::vec::Vec<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectedChange {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub conf_ver: u64,
+    /// The peers that it would have changed, in the order of the request.
+    #[prost(uint64, repeated, tag = "3")]
+    pub peer_ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -498,6 +498,11 @@ impl<E: Engine> Router<E> {
         self.statuses_mut().values().cloned().collect()
     }
 
+    /// The last published status of one region's peer.
+    pub fn status_of(&self, region_id: u64) -> Option<PeerStatus> {
+        self.statuses_mut().get(&region_id).cloned()
+    }
+
     /// Publishes a peer's status.
     pub fn publish(&self, status: PeerStatus) {
         self.statuses_mut().insert(status.region.id, status);

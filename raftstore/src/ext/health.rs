@@ -82,7 +82,13 @@ impl HealthReporter {
     pub fn replicas<E: Engine>(&self, router: &Router<E>, health: &StoreHealth) -> ReplicaReport {
         let mut report = ReplicaReport::default();
         (report.store_id, report.lacks_space) = (self.store_id, router.disk().state() != DiskState::Normal);
+        report.missing_bytes = router.disk().missing_bytes();
         report.unapplied.extend(self.unapplied[0].keys());
+        let mut findings = router.meta().ext.findings.lock();
+        report.is_stopping = findings.is_stopping;
+        report.rejected.extend(std::mem::take(&mut findings.rejected).into_values());
+        report.diverged.extend(std::mem::take(&mut findings.diverged));
+        drop(findings);
         let (unheard, published) = (router.unheard_stores(), router.meta().ext.current_voters.lock());
         for region_id in &health.serving_regions {
             let current = published.get(region_id).into_iter().flat_map(|voters| &voters.current);

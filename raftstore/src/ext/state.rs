@@ -135,6 +135,7 @@ pub(crate) struct SharedExtensions {
     pub(super) unheard_stores: Mutex<Vec<u64>>,
     pub(super) last_tick: LastTick,
     pub(super) current_voters: super::current_voters::PublishedVoters,
+    pub(super) findings: super::findings::SharedFindings,
     pub(super) memory: super::memory::Quotas,
     pub(super) read_load: ReadLoad,
     pub(super) new_expiries: NewExpiries,

@@ -5,11 +5,15 @@ use proto::{
     format,
     raft_cmdpb::{AdminRequest, BatchSplitRequest, SplitRequest},
 };
-use raftstore::{Config, Router, split::SplitLimits};
-use storage::{Cf, MemEngine, Modify, codec::is_encoded};
+use raftstore::{Config, Refusal, Router, split::SplitLimits};
+use storage::{
+    Cf, MemEngine, Modify,
+    codec::{encode_bytes, is_encoded},
+};
 
 use crate::{
     common::Cluster,
+    conf_change::ask,
     split::{cluster, on_disk, parts, split_at, with_config},
 };
 
@@ -86,4 +90,22 @@ fn only_the_leader_lists_an_unsplittable_region_and_only_until_it_shrinks() {
     cluster.tick(5);
     deleted.given().unwrap();
     assert!(router(&cluster, new).unsplittable_regions().is_empty());
+}
+
+#[test]
+fn a_split_that_can_never_succeed_gets_a_final_error() {
+    let (mut cluster, _) = cluster();
+    let keys = |count: u32, bytes: usize| {
+        Vec::from_iter(
+            (0..count).map(|number| encode_bytes(&[&number.to_be_bytes()[..], &vec![0; bytes]].concat()).into()),
+        )
+    };
+    for (keys, limit) in
+        [(keys(1, 73_000), "81920 bytes"), (keys(6_145, 0), "6144 boundaries"), (keys(200, 60_000), "8388608 bytes")]
+    {
+        let response = ask(&mut cluster, split_exactly_at(&keys));
+        cluster.settle();
+        let refusal = response.error();
+        assert!(matches!(&refusal, Refusal::AdminRefused { reason, .. } if reason.contains(limit)), "{refusal}");
+    }
 }

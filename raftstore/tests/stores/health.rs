@@ -1,11 +1,17 @@
 //! A store's health report confirms only the regions that serve, and only the voters that keep up.
 
-use proto::eraftpb::MessageType;
+use proto::{
+    eraftpb::{Entry, Message, MessageType},
+    raft_serverpb::RaftMessage,
+};
 use raft_core::Role;
 use raftstore::{Config, Router, ext::health::HealthReporter, store::Layout};
 use storage::MemEngine;
 
-use crate::common::{Cluster, put};
+use crate::{
+    common::{Cluster, put},
+    conf_change::{REMOVE, ask, change},
+};
 
 /// A cluster, the store that leads its first region, and that store's router.
 fn cluster() -> (Cluster, u64, Router<MemEngine>) {
@@ -123,4 +129,45 @@ fn a_follower_reports_entries_that_it_has_not_applied_for_seconds() {
     assert_eq!([(); 4].map(|()| is_named(&mut cluster)), [false, false, false, true]);
     cluster.lazy.clear();
     assert!(!is_named(&mut cluster));
+}
+
+#[test]
+fn a_rejected_conf_change_is_reported_once_and_a_shutdown_every_time() {
+    let (mut cluster, leader, router) = cluster();
+    let [healthy, failed] = [leader % 3 + 1, (leader + 1) % 3 + 1].map(|store| cluster.header(store).peer);
+    cluster.isolated.insert(failed.store_id);
+    let _rejected = ask(&mut cluster, change(REMOVE, healthy));
+    cluster.tick(cluster.config.election_ticks + 1);
+    let report = || HealthReporter::new(leader).replicas(&router, &Default::default());
+    let first = report();
+    assert!(matches!(&first.rejected[..], [it] if it.peer_ids == [healthy.id]) && !first.is_stopping, "{first:?}");
+    router.announce_shutdown();
+    assert!([report(), report()].iter().all(|it| it.rejected.is_empty() && it.is_stopping));
+}
+
+#[test]
+fn a_replica_whose_committed_entries_the_leader_lacks_is_reported() {
+    let (mut cluster, leader, _) = cluster();
+    cluster.must_put("a", "1");
+    cluster.tick(3);
+    let follower = cluster.header(leader % 3 + 1).peer;
+    let router = crate::exact_splits::router(&cluster, follower.store_id).clone();
+    let (status, from) = (router.status_of(cluster.regions[0].id).unwrap(), cluster.header(leader).peer);
+    // What a leader sends that was elected without the last committed entry.
+    let (term, index) = (status.term + 1, status.commit - 1);
+    let entries = vec![Entry { index: index + 1, term, ..Default::default() }];
+    let append =
+        Message { from: from.id, to: follower.id, term, index, log_term: status.term, entries, ..Default::default() };
+    router.raft_message(RaftMessage {
+        region_id: status.region.id,
+        region_epoch: status.region.region_epoch,
+        from_peer: Some(from),
+        to_peer: Some(follower),
+        message: Some(Message { msg_type: MessageType::MsgAppend as i32, ..append }),
+        ..Default::default()
+    });
+    cluster.isolated.insert(follower.store_id);
+    cluster.tick(2);
+    let report = HealthReporter::new(follower.store_id).replicas(&router, &Default::default());
+    assert_eq!(report.diverged, [status.region.id]);
 }

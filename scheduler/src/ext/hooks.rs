@@ -101,6 +101,12 @@ pub(crate) fn is_reporting<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> bo
     cluster.is_reporting(store_id)
 }
 
+/// The bytes that a store must free before it takes writes again, if its health report says so.
+pub(crate) fn missing_bytes<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> Option<u64> {
+    let report = cluster.replica_report(store_id)?;
+    (!report.lacks_space || report.missing_bytes > 0).then_some(report.missing_bytes)
+}
+
 /// May keep new leaders and replicas off a store.
 pub(crate) fn store_veto<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> Option<&'static Veto> {
     let vetoes = [cluster.ext.stalls.veto(store_id), cluster.network_veto(store_id), cluster.disk_veto(store_id)];
@@ -126,6 +132,7 @@ pub(crate) fn is_blocked(ext: &Extensions, region_id: u64, kind: OperatorKind) -
 pub(crate) fn before_round<E: Engine>(cluster: &mut Cluster<E>, now_ms: u64) -> Vec<Decision> {
     cluster.ext.scatter.expire(now_ms);
     cluster.ext.load_splits.expire(now_ms);
+    cluster.update_shortages();
     cluster.handle_stalls(now_ms)
 }
 

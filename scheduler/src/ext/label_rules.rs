@@ -12,14 +12,14 @@ use proto::pdpb::KeyRange;
 use storage::codec::is_encoded;
 use storage::{Durability, Engine, WriteBatch};
 
-use crate::state::limits::{MAX_BOUND_BYTES, MAX_SPLIT_COUNT};
+use crate::state::limits::MAX_BOUND_BYTES;
 use crate::state::records::{LABEL_RULES, put_message};
 use crate::state::{Cluster, Error, Result};
 
 /// All rules are one record, which is read after every store heartbeat.
 const MAX_BYTES: usize = 64 << 10;
 /// The bounds of all ranges fit into one split request.
-const MAX_RANGES: usize = MAX_SPLIT_COUNT as usize / 2;
+const MAX_RANGES: usize = 512;
 
 /// Labels for the regions in some key ranges.
 #[derive(Clone, PartialEq, Message)]

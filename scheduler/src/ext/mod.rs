@@ -22,6 +22,7 @@
 //! | `recovery` | rebuilds the state from the stores |
 //! | `relief` | moves replicas off full, slow and badly linked stores |
 //! | `scatter` | spreads a group of regions over all stores |
+//! | `shortages` | orders the stores that are short of space |
 //! | `slow_disks` | keeps leaders off slow disks |
 //! | `split_at` | splits at a client's keys |
 //! | `stalls` | retries replica moves that make no progress |
@@ -44,6 +45,7 @@ pub mod merge;
 pub mod recovery;
 mod relief;
 mod scatter;
+mod shortages;
 mod slow_disks;
 pub mod split_at;
 mod stalls;
@@ -65,6 +67,7 @@ pub(crate) struct Extensions {
     stalls: stalls::Stalls,
     merges: merge::Merges,
     fault_times: relief::FaultTimes,
+    shortages: shortages::Shortages,
     load_splits: load_splits::LoadSplits,
 }
 
@@ -81,6 +84,7 @@ impl Extensions {
             stalls: stalls::Stalls::default(),
             merges: merge::Merges::load(records, schedule)?,
             fault_times: relief::FaultTimes::default(),
+            shortages: shortages::Shortages::default(),
             load_splits: load_splits::LoadSplits::default(),
         })
     }

@@ -4,12 +4,14 @@
 //! Owner: the [`Cluster`], in memory; the next scheduler leader measures again. Invariants: a target would need no
 //! relief itself after the move, and no move brings a region's replicas closer together.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::operatorpb::Schedule;
 use storage::Engine;
 
 use super::health::TICK_MS;
+use super::shortages::{self, Urgency};
 use crate::state::placement::balance_leaders::voters;
 use crate::state::placement::view::{Health, Store, View, weight};
 use crate::state::{Author, Cluster, Decision, OperatorKind, RegionInfo, ReplicaState};
@@ -74,29 +76,43 @@ pub(super) fn target<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'
 
 /// Adds this round's moves.
 pub(super) fn decide(view: &mut View<'_>, decisions: &mut Vec<Decision>) {
-    while let Some((region, decision)) = next(view) {
+    let needed = shortages::needed_stores(view);
+    while let Some((region, decision)) = next(view, &needed) {
         view.count_operator(region, decision.kind);
         decisions.push(decision);
     }
 }
 
-fn next<'a>(view: &View<'a>) -> Option<(&'a RegionInfo, Decision)> {
-    let mut sources = view
-        .stores()
-        .filter(|store| view.schedule.balance_regions && store.outgoing < view.schedule.replicas_at_a_time);
+fn next<'a>(view: &View<'a>, needed: &BTreeSet<u64>) -> Option<(&'a RegionInfo, Decision)> {
+    let sources = view.stores().filter(|_| view.schedule.balance_regions);
+    let sources = sources.filter_map(|from| Some((shortages::rank(view, needed, from), from, reason(view, from)?)));
+    let mut sources = Vec::from_iter(sources);
+    sources.sort_by_key(|(rank, ..)| *rank);
+    // A less urgent store gets no move, even if a slot is free: it would use up a region that a more urgent one needs.
+    let &((most_urgent, _), ..) = sources.iter().find(|(_, from, _)| moves(view, from).next().is_some())?;
     // A full leader may be unable to generate the snapshot, so its eviction goes first.
     let awaits_eviction = |region: &RegionInfo| {
         let leader = region.leader.and_then(|leader| view.store(leader.store_id));
         leader.is_some_and(|store| store.is_full) && voters(view, region).any(|store| store.can_take_leaders())
     };
-    sources.find_map(|from| {
-        let why = format!("store {} {}", from.id, reason(view, from)?);
-        let regions = ReplicaState::ALL.into_iter().flat_map(|state| view.candidates(from.id, state));
-        let mut movable = regions.filter(|region| view.is_stable(region, from.id) && !awaits_eviction(region));
-        let (region, to) = movable.find_map(|region| {
-            Some((region, target(view, region, from).filter(|to| !view.is_at_incoming_limit(to.id))?))
-        })?;
-        let kind = OperatorKind::MovePeer { from: from.id, to: to.id };
+    sources
+        .retain(|((urgency, _), from, _)| *urgency == most_urgent && from.outgoing < view.schedule.replicas_at_a_time);
+    sources.into_iter().find_map(|((urgency, _), from, reason)| {
+        let mut possible = moves(view, from).filter(|(region, to)| {
+            !view.is_busy(region) && !awaits_eviction(region) && !view.is_at_incoming_limit(to.id)
+        });
+        let (region, to) = match urgency {
+            Urgency::Ordinary => possible.next(),
+            Urgency::BlocksWrites | Urgency::Unconfirmed => possible.min_by_key(|(region, _)| Reverse(weight(region))),
+        }?;
+        let (kind, why) = (OperatorKind::MovePeer { from: from.id, to: to.id }, format!("store {} {reason}", from.id));
         Some((region, Decision { region_id: region.id(), kind, author: Author::BalanceRegions, why }))
     })
+}
+
+/// The replicas that could leave a store now or after their current operator, each with its target.
+fn moves<'a, 'v>(view: &'v View<'a>, from: &'v Store<'_>) -> impl Iterator<Item = (&'a RegionInfo, &'v Store<'v>)> {
+    let regions = ReplicaState::ALL.into_iter().flat_map(|state| view.candidates(from.id, state));
+    let regions = regions.filter(|region| view.is_stable(region, from.id) || view.is_busy(region));
+    regions.filter_map(|region| Some((region, target(view, region, from)?)))
 }

@@ -68,7 +68,8 @@ impl<E: Engine> Member<E> {
     /// Why requests should not wait for this member's log.
     pub(crate) fn write_failure(&self) -> Option<storage::Error> {
         let timed_out = "the schedulers cannot commit in time, probably because of a disk; run `tinykv-ctl health`";
-        self.writes.failure.clone().or_else(|| self.disk.has_timed_out.then(|| unavailable(timed_out)))
+        let timeout = || self.disk.has_timed_out.then(|| unavailable(timed_out));
+        self.outdated_error().or_else(|| self.writes.failure.clone()).or_else(timeout)
     }
 
     pub(super) fn tick_disk(&mut self) {

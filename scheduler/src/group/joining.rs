@@ -84,7 +84,8 @@ impl<E: Engine> Member<E> {
             return if is_being_written { Ok(Progress::Pending) } else { Err(Refused::Unknown(member_id)) };
         }
         let rest = || tracker.iter().filter(|(id, _)| *id != member_id && tracker.voters().contains(*id));
-        let running = rest().filter(|(id, progress)| *id == own || progress.recent_active).count();
+        let can_commit = |id: u64| self.peers.get(id).can_append() && !self.peers.get(id).process().is_stopping;
+        let running = rest().filter(|(id, progress)| *id == own || (progress.recent_active && can_commit(*id))).count();
         if 2 * running <= rest().count() {
             return Err(Refused::Needed(member_id));
         }

@@ -7,6 +7,7 @@
 //! | `entry/` + index | `eraftpb.Entry` |
 //! | `truncated` | index and term of the last entry that is gone |
 //! | `applied` | index up to which the state has the entries, and the voters and learners there |
+//! | `acknowledged` | [`Acknowledged`]: how far each member's log is known to have reached |
 //!
 //! Both column families are written in one step ([`Update`]), so the state and the applied index are never apart, and a crash takes the newest
 //! writes of both alike.
@@ -24,7 +25,8 @@ use raft_core::{Error, RaftState, Storage, entry_size};
 use storage::{Cf, Cursor, Durability, Engine, Reader, WriteBatch};
 
 use super::lazy_batch::LazyBatch;
-use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES};
+use super::outdated::Acknowledged;
+use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES, MAX_NEEDED_LOG_BYTES};
 use super::snapshots::{SnapshotBuilder, StateImage};
 use super::terms::Terms;
 use crate::state::records::{CLUSTER_ID, MEMBERS, key_of, put_message};
@@ -34,6 +36,7 @@ const IDENTITY: &[u8] = b"identity";
 const HARD_STATE: &[u8] = b"ballot";
 const TRUNCATED: &[u8] = b"truncated";
 pub(crate) const APPLIED: &[u8] = b"applied";
+pub(super) const ACKNOWLEDGED: &[u8] = b"acknowledged";
 const ENTRIES: &[u8] = b"entry/";
 /// The log of a founder begins behind this index and term: what a newcomer has to know of the time before comes with a snapshot.
 const BEGINNING: u64 = 1;
@@ -197,20 +200,26 @@ impl<E: Engine> Log<E> {
         self.now = update.next;
     }
 
-    /// Makes the update that is written next drop old applied entries. They count as compacted from now on.
-    pub(super) fn truncate(&mut self, update: &mut Update) {
+    /// Makes the update that is written next drop old applied entries, unless a follower needs those after
+    /// `needed_after`. They count as compacted from now on.
+    pub(super) fn truncate(&mut self, update: &mut Update, needed_after: u64) {
         let (from, applied) = (update.next.truncated.index, self.now.applied);
-        let factor = self.snapshots.log_limit_factor();
         let index = match () {
             () if applied <= from => return,
-            () if applied >= from + 2 * factor * KEPT_ENTRIES => applied - KEPT_ENTRIES,
-            () if update.next.bytes > factor * MAX_LOG_BYTES => from + (applied - from) / 2,
+            () if applied >= from + 2 * KEPT_ENTRIES => applied - KEPT_ENTRIES,
+            () if update.next.bytes > MAX_LOG_BYTES => from + (applied - from) / 2,
             () => return,
+        };
+        let index = match needed_after {
+            _ if update.next.bytes > MAX_NEEDED_LOG_BYTES => index,
+            // Each compaction is a range deletion, so it does not follow a slow follower in small steps.
+            needed_after if needed_after < from.midpoint(index) => return,
+            needed_after => needed_after.min(index),
         };
         let Ok(term) = self.term(index) else { return };
         update.next.truncated = Truncated { index, term };
         self.now.truncated = update.next.truncated;
-        update.next.bytes /= 2;
+        update.next.bytes -= update.next.bytes / (update.next.last - from) * (index - from);
         update.next.terms.forget_before(index);
         put(&mut update.batch, TRUNCATED, &update.next.truncated);
         update.batch.delete_range(Cf::Raft, entry_key(from), entry_key(index + 1));
@@ -274,6 +283,10 @@ impl Update {
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
         put(&mut self.batch, HARD_STATE, &hard_state);
         self.next.hard_state = hard_state;
+    }
+
+    pub(super) fn set_acknowledged(&mut self, acknowledged: &Acknowledged) {
+        put(&mut self.batch, ACKNOWLEDGED, acknowledged);
     }
 
     pub(super) fn set_members(&mut self, members: ConfState) {

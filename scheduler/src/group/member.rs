@@ -15,16 +15,18 @@ use bytes::Bytes;
 use proto::pdpb;
 use raft_core::eraftpb::{Entry, Message, MessageType};
 use raft_core::{RawNode, Ready, decode_conf_change, is_conf_change};
-use slog::{Logger, error, info, warn};
+use slog::{Logger, info, warn};
 use storage::{Engine, WriteBatch};
 
+use super::catch_up::CatchUp;
 use super::corruption::{CORRUPTED, Tenure};
 use super::disk::Disk;
 use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
+use super::outdated::Witness;
 use super::reach::Reach;
 use super::snapshots::SnapshotBuilder;
-use super::status::{EtcdSpace, Peers, STATUS};
+use super::status::{EtcdSpace, Peers, ProcessStatus, STATUS};
 use super::writes::Writes;
 use super::{LEASE_MS, change, joining, settings};
 use crate::state::records::{MEMBERS, Records};
@@ -98,7 +100,13 @@ pub struct Member<E: Engine> {
     pub(super) peers: Peers,
     /// What a leader has last published. Earlier releases publish nothing.
     pub(crate) etcd_space: Option<EtcdSpace>,
+    /// The owner keeps it up to date.
+    pub(crate) process: ProcessStatus,
     pub(super) reach: Reach,
+    pub(super) catch_up: CatchUp,
+    pub(super) witness: Witness,
+    #[cfg(any(feature = "shell", test))]
+    pub(super) senders: super::senders::Senders,
     /// See [`Member::is_state_current`].
     is_state_current: bool,
     pub(super) logger: Logger,
@@ -113,6 +121,7 @@ impl<E: Engine> Member<E> {
         let log = Log::open(engine)?;
         let config = settings::config(identity.member_id, log.applied(), seed);
         let members = load_members(log.engine())?;
+        let witness = Witness::load(log.engine())?;
         let node = RawNode::new(&config, log, &logger)
             .map_err(|error| storage::Error::Corrupted { message: format!("scheduler log: {error}") })?;
         let mut member = Self {
@@ -129,7 +138,12 @@ impl<E: Engine> Member<E> {
             disk: Disk::default(),
             peers: Peers::default(),
             etcd_space: None,
+            process: ProcessStatus::default(),
             reach: Reach::default(),
+            catch_up: CatchUp::default(),
+            witness,
+            #[cfg(any(feature = "shell", test))]
+            senders: Default::default(),
             is_state_current: false,
             logger,
         };
@@ -149,11 +163,17 @@ impl<E: Engine> Member<E> {
 
     /// One tick of the clock, [`super::TICK_MS`] after the last one or later.
     pub fn tick(&mut self, now_ms: u64) {
+        if self.is_outdated() {
+            self.tick_peers();
+            return self.tick_disk();
+        }
         self.snapshots().tick();
         self.node.tick();
         self.reach.tick(now_ms, self.node.raft.leader_id());
         self.tick_peers();
         self.tick_disk();
+        self.tick_witness();
+        self.tick_catch_up();
         if self.corruption().is_some() {
             self.tick_corrupted();
         } else if self.node.raft.is_leader() {
@@ -171,8 +191,13 @@ impl<E: Engine> Member<E> {
     /// Takes in a message of another member.
     pub fn step(&mut self, message: Message) {
         let (kind, from, term, priority) = (message.msg_type(), message.from, message.term, message.priority);
+        self.check_for_lost_entries(&message);
         if message.msg_type == STATUS {
             return self.record_status(message);
+        }
+        // A snapshot would replace the last copy of the entries that the leader lacks.
+        if self.is_outdated() || (kind == MessageType::MsgSnapshot && self.node.raft.conflicts_with_leader()) {
+            return;
         }
         // They would pile up in memory. The leader sends them again.
         if matches!(kind, MessageType::MsgAppend | MessageType::MsgSnapshot) && self.is_disk_blocked() {
@@ -199,12 +224,13 @@ impl<E: Engine> Member<E> {
     /// Adds what [`Member::step`] reads to an outgoing message. Raft itself uses `priority` only in votes.
     fn annotate(&self, mut message: Message) -> Message {
         match message.msg_type() {
+            MessageType::MsgAppend => self.shorten_probe(&mut message),
             MessageType::MsgHeartbeat => message.priority = i64::from(self.is_state_current),
             MessageType::MsgHeartbeatResponse if self.corruption().is_some() => message.priority = CORRUPTED,
             MessageType::MsgHeartbeatResponse => message.priority = self.reach.stores() as i64,
             _ => {}
         }
-        message
+        self.attest(message)
     }
 
     pub(super) fn outgoing(&self, messages: &mut Vec<Message>) -> impl Iterator<Item = Message> {
@@ -213,7 +239,7 @@ impl<E: Engine> Member<E> {
             |message: &Message| message.msg_type() == MessageType::MsgRequestPreVote && self.is_disk_blocked();
         messages
             .drain(..)
-            .filter(move |message| !self.withholds(message) && !is_futile(message))
+            .filter(move |message| !self.is_outdated() && !self.withholds(message) && !is_futile(message))
             .map(|message| self.annotate(message))
     }
 
@@ -306,9 +332,10 @@ impl<E: Engine> Member<E> {
         let best = others.max_by_key(|(id, progress)| {
             let status = self.peers.get(*id);
             let is_healthy = self.peers.is_heard(*id) && status.disk_fault().is_none();
-            (status.can_append(), progress.recent_active, is_healthy, progress.matched)
+            let can_lead = status.can_append() && !status.process().is_stopping;
+            (can_lead, progress.recent_active, is_healthy, progress.matched)
         });
-        let Some((to, _)) = best.filter(|_| raft.is_leader()) else { return false };
+        let Some((to, _)) = best.filter(|_| self.leads()) else { return false };
         self.hand_over_to(to)
     }
 
@@ -336,7 +363,7 @@ impl<E: Engine> Member<E> {
     /// Like [`Member::work`], but only queues the writes for [`Member::begin_write`].
     pub(crate) fn advance(&mut self, now_ms: u64, send: &mut dyn FnMut(Message)) {
         self.send_status(send);
-        loop {
+        while !self.is_outdated() {
             self.resign_if_corrupted();
             while self.node.has_ready() {
                 let mut ready = self.node.ready();
@@ -381,8 +408,8 @@ impl<E: Engine> Member<E> {
                 }
             }
         } else if let Err(error) = change::add_to(update.state(), entry.data.clone()) {
-            error!(self.logger, "skipped a log entry that cannot be decoded";
-                "index" => entry.index, "error" => %error);
+            let message = format!("scheduler log: cannot decode entry {}: {error}", entry.index);
+            self.node.store().mark_corrupted(&storage::Error::Corrupted { message });
         }
     }
 
@@ -439,9 +466,23 @@ impl<E: Engine> Member<E> {
         }
     }
 
-    pub(super) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         let raft = &self.node.raft;
         raft.tracker().voters().is_singleton(raft.id())
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.node.raft.is_leader() && !self.is_outdated()
+    }
+
+    /// The leader, or 0. Raft alone would keep naming a silent one to a learner, which never campaigns.
+    fn leader_id(&self) -> u64 {
+        let (raft, leader_id) = (&self.node.raft, self.node.raft.leader_id());
+        match raft.is_promotable() || raft.hears_leader() || self.peers.is_heard(leader_id) {
+            _ if self.is_outdated() => self.peers.leader_id(),
+            true => leader_id,
+            false => 0,
+        }
     }
 
     pub(super) fn current_session(&self) -> Option<u64> {
@@ -452,9 +493,9 @@ impl<E: Engine> Member<E> {
     pub fn view(&self) -> View {
         let lease = |session: Session| if self.is_alone() { u64::MAX } else { session.lease_until_ms };
         View {
-            leads: self.node.raft.is_leader(),
+            leads: self.leads(),
             session: self.session.map(|session| (session.number, lease(session))),
-            leader_id: self.node.raft.leader_id(),
+            leader_id: self.leader_id(),
             members: self.members.clone(),
             learners: self.node.raft.tracker().configuration().learners.clone(),
             term: self.node.raft.term(),

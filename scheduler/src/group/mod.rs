@@ -20,8 +20,11 @@
 //!
 //! Owner: whoever holds the [`Member`]. In the process that is a mutex (`shell::replica`), in the tests a simulation with a clock of its own.
 //!
-//! A new scheduler joins with an empty log, and gets the state as a snapshot. It votes once it has caught up.
+//! A new scheduler joins with an empty log, and gets the state as a snapshot. It votes once it has caught up
+//! (`catch_up.rs`). A copy of a member's directory gets no vote, whether it is old (`outdated.rs`) or runs beside the
+//! original (`senders.rs`).
 
+pub(crate) mod catch_up;
 pub(crate) mod change;
 mod corruption;
 mod disk;
@@ -30,9 +33,12 @@ mod joining;
 pub(crate) mod lazy_batch;
 mod log;
 mod member;
+pub(crate) mod outdated;
 pub(crate) mod reach;
 #[cfg(any(feature = "shell", test))]
 mod redundancy;
+#[cfg(any(feature = "shell", test))]
+mod senders;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;

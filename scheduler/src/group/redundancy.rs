@@ -40,6 +40,8 @@ impl<E: Engine> Member<E> {
         let (raft, status) = (&self.node.raft, self.status_of(id));
         let matched = raft.tracker().get(id).map_or(0, |progress| progress.matched);
         Some(match id {
+            _ if status.is_outdated => "has an outdated data directory",
+            _ if status.process().is_stopping => "is shutting down",
             _ if status.disk_fault() > Some(DiskFault::Slow) || !status.can_append() => "cannot write its log",
             _ if id == raft.id() => return None,
             _ if !self.reach.has_report(id) => "does not respond",

@@ -21,6 +21,8 @@ pub(crate) fn lease_ms(drift: u64) -> u64 {
 pub(super) const KEPT_ENTRIES: u64 = 4096;
 /// Above this size, the older half of the log is compacted, however few entries it has.
 pub(super) const MAX_LOG_BYTES: u64 = 64 << 20;
+/// Up to this size, the log keeps the entries that a follower still needs.
+pub(super) const MAX_NEEDED_LOG_BYTES: u64 = 1 << 30;
 
 pub(super) fn config(id: u64, applied: u64, seed: u64) -> Config {
     Config {

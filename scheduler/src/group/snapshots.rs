@@ -10,14 +10,10 @@ use storage::{Cf, Cursor, Engine, Reader, Result};
 
 use super::change;
 use super::log::{APPLIED, Applied, load};
-use super::settings::{ELECTION_TICKS, TICK_MS};
+use super::settings::ELECTION_TICKS;
 
 /// How long an image is kept. Raft requests it again with each heartbeat, unless the follower has gone.
 const KEPT_TICKS: usize = 2 * ELECTION_TICKS;
-/// The time for a large image to reach its follower, and for that to catch up.
-const CATCH_UP_TICKS: u64 = 60_000 / TICK_MS;
-/// Meanwhile, and during the build, the log may grow to this multiple of its limits.
-const CATCH_UP_LOG_FACTOR: u64 = 16;
 
 /// The encoded state at an applied index.
 pub(crate) struct StateImage {
@@ -50,7 +46,6 @@ pub(crate) struct SnapshotBuilder {
     max_inline_bytes: Option<usize>,
     /// Raft requests a snapshot through a shared reference.
     build: Mutex<Build>,
-    catch_up_ticks_left: u64,
 }
 
 #[derive(Default)]
@@ -73,14 +68,7 @@ impl SnapshotBuilder {
         Ok(image)
     }
 
-    /// What to multiply the log's limits by, so that compaction does not make one image after another useless.
-    pub(super) fn log_limit_factor(&self) -> u64 {
-        if self.catch_up_ticks_left > 0 { CATCH_UP_LOG_FACTOR } else { 1 }
-    }
-
     pub(super) fn tick(&mut self) {
-        self.catch_up_ticks_left =
-            if self.build().is_requested { CATCH_UP_TICKS } else { self.catch_up_ticks_left.saturating_sub(1) };
         let build = self.build();
         build.age += usize::from(build.result.is_some());
         if build.age > KEPT_TICKS {

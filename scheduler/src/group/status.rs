@@ -54,6 +54,33 @@ pub(crate) struct Status {
     pub(crate) has_diverged: bool,
     #[prost(message, optional, tag = "8")]
     pub(super) etcd: Option<EtcdSpace>,
+    /// The highest committed index that is durable on its disk.
+    #[prost(uint64, tag = "9")]
+    pub(super) durable_commit: u64,
+    /// It has lost entries that it had acknowledged, and takes no part in Raft.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_outdated: bool,
+    /// An operator has let it continue without such entries.
+    #[prost(bool, tag = "11")]
+    pub(super) accepts_loss: bool,
+    /// An outdated member learns the leader from this.
+    #[prost(bool, tag = "12")]
+    pub(super) leads: bool,
+    #[prost(message, optional, tag = "13")]
+    pub(crate) process: Option<ProcessStatus>,
+}
+
+/// What a member's owner knows, and Raft does not.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct ProcessStatus {
+    #[prost(bool, tag = "1")]
+    pub(crate) is_stopping: bool,
+    /// Its disk will soon be full.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_short_of_space: bool,
+    /// It is inodes that the disk lacks, and not bytes.
+    #[prost(bool, tag = "3")]
+    pub(crate) lacks_inodes: bool,
 }
 
 /// The etcd API's use of its quota. Only a leader has the keys in memory, so the others report its figures.
@@ -81,8 +108,12 @@ impl Status {
         }
     }
 
-    pub(super) fn can_append(&self) -> bool {
-        !self.is_blocked && !self.has_diverged
+    pub(crate) fn can_append(&self) -> bool {
+        !self.is_blocked && !self.has_diverged && !self.is_outdated
+    }
+
+    pub(crate) fn process(&self) -> ProcessStatus {
+        self.process.unwrap_or_default()
     }
 }
 
@@ -107,6 +138,21 @@ impl Peers {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Status> {
         self.statuses.values().map(|(status, _)| status)
     }
+
+    /// A member that says that it leads, or 0.
+    pub(super) fn leader_id(&self) -> u64 {
+        self.statuses.iter().find(|(_, (status, _))| status.leads).map_or(0, |(id, _)| *id)
+    }
+
+    /// The ticks since this member's start.
+    pub(super) fn now(&self) -> u64 {
+        self.now
+    }
+
+    #[cfg(any(feature = "shell", test))]
+    pub(super) fn forget(&mut self, member_id: u64) {
+        self.statuses.remove(&member_id);
+    }
 }
 
 impl<E: Engine> Member<E> {
@@ -125,8 +171,13 @@ impl<E: Engine> Member<E> {
             is_full,
             is_blocked: self.is_disk_blocked(),
             is_very_slow: self.disk.detector.is_very_slow(),
-            has_diverged: self.node.raft.conflicts_with_leader(),
+            has_diverged: self.has_diverged(),
             etcd: self.etcd_space,
+            durable_commit: self.node.raft.committed().min(self.node.raft.persisted()),
+            is_outdated: self.is_outdated(),
+            accepts_loss: self.witness.accepts_loss,
+            leads: self.leads(),
+            process: Some(self.process),
         }
     }
 
@@ -156,7 +207,8 @@ impl<E: Engine> Member<E> {
         self.peers.next_send = self.peers.now + INTERVAL_TICKS;
         let (from, context) = (self.node.raft.id(), self.status().encode_to_vec().into());
         let message = Message { msg_type: STATUS, from, context, ..Message::default() };
-        self.members.keys().filter(|to| **to != from).for_each(|to| send(Message { to: *to, ..message.clone() }));
+        let others = self.members.keys().filter(|to| **to != from);
+        others.for_each(|to| send(self.attest(Message { to: *to, ..message.clone() })));
     }
 
     pub(super) fn record_status(&mut self, Message { from, context, .. }: Message) {
@@ -167,6 +219,7 @@ impl<E: Engine> Member<E> {
                 self.etcd_space = status.etcd;
             }
             self.disk.detector.record(from, Some(status.latency()));
+            self.witness.record_status(from, &status);
             self.peers.statuses.insert(from, (status, self.peers.now));
         }
     }

@@ -60,10 +60,7 @@ impl Writes {
 impl<E: Engine> Member<E> {
     pub(super) fn queue_write(&mut self, mut ready: Ready, send: &mut dyn FnMut(Message)) {
         if ready.has_write() || !ready.committed_entries.is_empty() {
-            let mut write = self.writes.next.take().unwrap_or_else(|| match &self.writes.current {
-                Some(current) => Write::new(current.update.successor()),
-                None => Write::new(self.node.store().update()),
-            });
+            let mut write = self.take_next_write();
             self.plan(&ready, &mut write.update);
             self.writes.next = Some(write);
         }
@@ -79,10 +76,22 @@ impl<E: Engine> Member<E> {
     /// Queues a sync that only measures the disk, unless the disk is busy anyway.
     pub(super) fn queue_probe(&mut self) {
         if self.writes.is_idle() {
-            let mut update = self.node.store().update();
-            update.add_probe();
-            self.writes.next = Some(Write { must_sync: true, ..Write::new(update) });
+            self.queue_sync(Update::add_probe);
         }
+    }
+
+    /// Adds something that belongs to no `Ready` to the next write, and makes that a sync.
+    pub(super) fn queue_sync(&mut self, add: impl FnOnce(&mut Update)) {
+        let mut write = self.take_next_write();
+        add(&mut write.update);
+        self.writes.next = Some(Write { must_sync: true, ..write });
+    }
+
+    fn take_next_write(&mut self) -> Write {
+        self.writes.next.take().unwrap_or_else(|| match &self.writes.current {
+            Some(current) => Write::new(current.update.successor()),
+            None => Write::new(self.node.store().update()),
+        })
     }
 
     /// Whether [`Member::begin_write`] would return a write.
@@ -97,7 +106,9 @@ impl<E: Engine> Member<E> {
         }
         if self.writes.current.is_none() {
             let mut write = self.writes.next.take()?;
-            self.node.mut_store().truncate(&mut write.update);
+            let needed_after = self.log_needed_after();
+            self.node.mut_store().truncate(&mut write.update, needed_after);
+            self.save_acknowledged(&mut write.update);
             self.writes.current = Some(write);
         }
         let write = self.writes.current.as_ref()?;

@@ -117,14 +117,13 @@ impl DataDir {
         };
         let database = path.join(DATABASE);
         if label.state == State::Ready && !database.is_dir() {
-            let reason =
-                "the database is missing; restore it from a backup, or choose another directory with --data-dir";
-            return Err(at(reason.into()));
+            return Err(at(format!("the database is missing; check --data-dir. If it is lost: {CORRUPTION_REMEDY}")));
         }
         if database.join("CURRENT").is_file() && label.state == State::Ready && !has_log(&database).map_err(io)? {
-            let reason = "the database's write-ahead log (*.log) is missing or empty. It holds the latest writes: \
-                          put the files back, or restore the directory from a backup";
-            return Err(at(reason.into()));
+            return Err(at(format!(
+                "the database's write-ahead log (*.log) is missing or empty. It holds the latest writes: put the \
+                 files back. If they are lost: {CORRUPTION_REMEDY}"
+            )));
         }
         Ok(Self { path: path.to_owned(), label, engine: open_database(path)? })
     }
@@ -132,6 +131,15 @@ impl DataDir {
     /// May a new cluster be made in it?
     pub fn is_new(&self) -> bool {
         self.label.state != State::Ready
+    }
+
+    pub(super) fn database(&self) -> PathBuf {
+        self.path.join(DATABASE)
+    }
+
+    /// Whether an operator lets this start continue on an outdated directory. [`Self::confirm`] uses that up.
+    pub(super) fn accepts_loss(&self) -> bool {
+        self.path.join(ACCEPT_LOSS).exists()
     }
 
     /// Notes that the folder holds this cluster, or checks that it does.
@@ -148,11 +156,12 @@ impl DataDir {
         if self.label.cluster_id != cluster_id.to_string() {
             let expected = &self.label.cluster_id;
             let reason = format!(
-                "{LABEL} belongs to cluster {expected}, but the database belongs to cluster {cluster_id}: restore \
-                 both from the same backup"
+                "{LABEL} belongs to cluster {expected}, but the database belongs to cluster {cluster_id}: put \
+                 the right one back. If it is lost: {CORRUPTION_REMEDY}"
             );
             return Err(at(reason));
         }
+        durable::remove_file(&self.path.join(ACCEPT_LOSS)).map_err(|error| at(error.to_string()))?;
         // Older records need no conversion. The new number keeps older programs away from newer ones.
         if self.label.format < FORMAT {
             self.label.format = FORMAT;
@@ -169,7 +178,8 @@ fn open_database(path: &Path) -> Result<RocksEngine> {
     if accepts_loss && !is_sole_member(&database).map_err(|error| open_error(path, error))? {
         let reason = format!(
             "{ACCEPT_LOSS} is refused, because this scheduler may have peers, which could lose acknowledged writes \
-             too. Nothing was changed. Delete {}, and start it again. If it then reports corruption: \
+             too. Nothing was changed. Delete {}, and start it again; consent for an outdated copy belongs one \
+             directory higher. If it then reports corruption: \
              {CORRUPTION_REMEDY}",
             consent.display()
         );
@@ -240,7 +250,7 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
         Err(error) => return Err(at(format!("{LABEL}: {error}"))),
     };
     let corrupted =
-        |error: toml::de::Error| at(format!("{LABEL} is corrupted ({}); restore it from a backup", error.message()));
+        |error: toml::de::Error| at(format!("{LABEL} is corrupted ({}). {CORRUPTION_REMEDY}", error.message()));
     let Header { kind, format } = toml::from_str(&text).map_err(corrupted)?;
     if kind != KIND {
         return Err(at(format!("it belongs to {kind:?}, not to a scheduler; choose another with --data-dir")));
@@ -252,7 +262,7 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
         )));
     }
     if format < proto::format::FIRST {
-        return Err(at(format!("{LABEL} is corrupted (there is no format {format}); restore it from a backup")));
+        return Err(at(format!("{LABEL} is corrupted (there is no format {format}). {CORRUPTION_REMEDY}")));
     }
     toml::from_str(&text).map(Some).map_err(corrupted)
 }

@@ -157,6 +157,18 @@ fn decide(role: Role, peers: &[(String, Peer)]) -> Result<Decision, String> {
     }
 }
 
+/// The leader of another group of this cluster, if one of the `others` knows one. A scheduler that believes that it is
+/// alone asks before it serves: its directory may be from before the others joined, or one of several recovered ones.
+pub(super) async fn rival_leader(cluster_id: u64, own: &str, others: &[String], security: &Security) -> Option<String> {
+    let asked = others.iter().filter_map(|address| security.endpoint(address).ok()).map(|endpoint| async move {
+        let mut client = PdClient::new(endpoint.connect_lazy());
+        let members = timeout(QUIET, client.get_members(GetMembersRequest::default())).await.ok()?.ok()?.into_inner();
+        let leader = members.leader.filter(|_| members.header.is_some_and(|header| header.cluster_id == cluster_id))?;
+        leader.address().map(str::to_owned)
+    });
+    asked.collect::<JoinSet<_>>().join_all().await.into_iter().flatten().find(|address| address != own)
+}
+
 async fn probe(address: &str, security: &Security) -> Peer {
     let channel = match security.endpoint(address) {
         Ok(endpoint) => endpoint.connect_lazy(),

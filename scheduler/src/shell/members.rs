@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::error::{Error, Result};
 use super::first_start;
 use super::node::Node;
-use super::transport::check_sender;
+use super::transport::{check_sender, sender};
 use crate::group::engine::{not_leading, undetermined};
 use crate::group::transfer::Obstacle;
 use crate::group::{Identity, Member, Progress, Refused, TICK_MS};
@@ -55,6 +55,32 @@ impl<E: Engine> MemberService<E> {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// Rejects a stream from a second process that runs as the same member. With `learns`, adopts the sender's address.
+    fn admit(&self, sender: Option<(u64, &str)>, learns: bool) -> std::result::Result<(), Status> {
+        let Some((member_id, address)) = sender else { return Ok(()) };
+        if !self.0.replica.with_member(|member| member.admit_sender(member_id, address)) {
+            return Err(Status::failed_precondition(format!("scheduler {member_id} is running at another address")));
+        }
+        if learns {
+            self.0.replica.transport.learn_address(member_id, address);
+        }
+        Ok(())
+    }
+
+    /// Rejects a scheduler whose id or address a running one has. One that has just stopped is waited out.
+    async fn check_no_rival(&self, candidate: &pdpb::Member, is_new: bool) -> std::result::Result<(), Status> {
+        let deadline = self.0.replica.with_member(|member| member.rival_deadline());
+        while self.0.replica.current_session().is_some()
+            && let Some(rival) = self.0.replica.with_member(|member| member.rival_of(candidate, is_new, &self.0.own))
+        {
+            if self.0.replica.with_member(|member| member.has_passed(deadline)) {
+                return Err(Status::failed_precondition(rival));
+            }
+            tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
+        }
+        self.0.replica.current_session().map(drop).ok_or_else(|| Status::unavailable(Refused::NotLeading.to_string()))
     }
 
     /// Asks for a change of the members until it is done.
@@ -93,7 +119,8 @@ impl<E: Engine> Members for MemberService<E> {
     async fn raft(&self, request: Request<Streaming<Piece>>) -> std::result::Result<Response<Done>, Status> {
         check_sender(self.0.cluster_id, request.metadata())?;
         let (metadata, _, mut pieces) = request.into_parts();
-        self.0.replica.transport.learn_address(&metadata);
+        let sender = sender(&metadata);
+        self.admit(sender, true)?;
         let mut stop = self.0.stop.clone();
         let mut message = BytesMut::new();
         loop {
@@ -116,9 +143,8 @@ impl<E: Engine> Members for MemberService<E> {
                     )));
                 }
                 // An outdated record from the log may have replaced the address since the stream opened.
-                if matches!(whole.msg_type(), MessageType::MsgHeartbeat | MessageType::MsgRequestPreVote) {
-                    self.0.replica.transport.learn_address(&metadata);
-                }
+                let learns = matches!(whole.msg_type(), MessageType::MsgHeartbeat | MessageType::MsgRequestPreVote);
+                self.admit(sender, learns)?;
                 self.0.replica.step(whole);
             }
         }
@@ -130,6 +156,7 @@ impl<E: Engine> Members for MemberService<E> {
         let member = member.filter(|member| member.member_id != 0 && member.address().is_some());
         let member = member.ok_or_else(|| Status::invalid_argument("a scheduler needs an id and an address"))?;
         self.check_format(&member)?;
+        self.check_no_rival(&member, is_new).await?;
         self.change(|group| group.register(&member, is_new)).await?;
         Ok(Response::new(JoinResponse { header: self.0.header(None), members: self.0.members().0 }))
     }
@@ -224,6 +251,9 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
         if now.leads && !is_known {
             // What hinders it now is tried again.
             drop(node.replica.drive(|member, _| member.register(&node.own, false)));
+        } else if node.replica.with_member(|member| member.is_outdated()) {
+            // It must not take the record from the original, which may only be down.
+            node.replica.transport.announce(&join);
         } else if !now.leads && (!is_known || now.leader_id == 0) {
             node.replica.transport.announce(&join);
             let others = now.members.values().filter(|member| member.member_id != node.own.member_id);

@@ -12,6 +12,7 @@ pub mod clock;
 pub mod config;
 #[cfg(feature = "rocksdb")]
 pub mod data_dir;
+mod disk_space;
 mod error;
 pub(crate) mod ext;
 mod first_start;

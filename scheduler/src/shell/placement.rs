@@ -14,6 +14,17 @@ impl<E: Engine> Node<E> {
         }
     }
 
+    /// Sends the steps that health reports have changed, and runs a round, without waiting for store heartbeats.
+    pub(crate) fn reconsider(&self, cluster: &mut Cluster<E>) {
+        let now_ms = self.now_ms();
+        for store_id in Vec::from_iter(cluster.stores().iter().map(|store| store.meta.id)) {
+            for response in cluster.dispatch_changed(store_id, now_ms) {
+                self.heartbeat_streams.push(store_id, response);
+            }
+        }
+        self.schedule_round(cluster, now_ms);
+    }
+
     /// Adds the next step to a heartbeat response, and runs a round if an operator has ended. If that starts another
     /// for this region, its first step goes into this response: a later response without the step would withdraw it.
     pub(crate) fn dispatch_and_schedule(

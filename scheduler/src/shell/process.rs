@@ -33,7 +33,8 @@ const TASKS_END: Duration = Duration::from_secs(5);
 pub fn run_with(settings: Settings) -> Result<()> {
     let Settings { config, log_format, location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib } =
         settings;
-    let extra = ExtraOptions { location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib };
+    let extra =
+        ExtraOptions { location_labels, max_clock_drift, initial_schedulers, etcd_quota_mib, ..Default::default() };
     logging::block_sighup();
     listener::raise_file_limit()?;
     let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;
@@ -64,6 +65,7 @@ async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()
     };
     let mut data_dir = DataDir::open(&config.data_dir)?;
     info!(logger, "data directory opened"; "path" => %config.data_dir.display(), "new" => data_dir.is_new());
+    let extra = ExtraOptions { database: Some(data_dir.database()), accepts_loss: data_dir.accepts_loss(), ..extra };
     let options = ServeOptions {
         identity: Identity { name: config.name, advertise_addr },
         state: Options {
@@ -87,7 +89,7 @@ async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()
     let ready = |cluster_id| data_dir.confirm(cluster_id);
     serve_with(engine, options, extra, listener, logger, ready, shutdown).await.map_err(|error| match error {
         Error::State(error @ crate::state::Error::ForeignData { .. }) => {
-            Error::DataDir { path, reason: error.to_string() }
+            Error::DataDir { path, reason: format!("{error}. {CORRUPTION_REMEDY}") }
         }
         Error::State(crate::state::Error::Storage(error @ storage::Error::Corrupted { .. })) => {
             Error::DataDir { path, reason: format!("{error}. {CORRUPTION_REMEDY}") }

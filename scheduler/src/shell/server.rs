@@ -4,6 +4,7 @@ mod gate;
 mod requests;
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +65,7 @@ use super::operators::OperatorService;
 use super::pd::PdService;
 use super::replica::{CORRUPTION_REMEDY, Replica, Threads};
 use super::transport::Transport;
-use super::tso_window;
+use super::{disk_space, tso_window};
 use crate::group::status::DiskFault;
 use crate::group::{self, Member};
 use crate::state::{self, LocationLabels, Options};
@@ -110,6 +111,10 @@ pub(super) struct ExtraOptions {
     pub(super) max_clock_drift: ClockDrift,
     pub(super) initial_schedulers: InitialSchedulers,
     pub(super) etcd_quota_mib: EtcdQuota,
+    /// The engine's directory, if it has one.
+    pub(super) database: Option<PathBuf>,
+    /// An operator lets an outdated directory continue.
+    pub(super) accepts_loss: bool,
 }
 
 /// The configured addresses of the other schedulers.
@@ -165,7 +170,7 @@ pub(super) async fn serve_with<E: Engine>(
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
     tokio::pin!(serving);
-    let peers = peers(&options, &extra);
+    let (peers, database) = (peers(&options, &extra), extra.database.clone());
     let (node, threads) = tokio::select! {
         opened = open(engine.clone(), &options, extra, &gate.progress, stopped.clone(), &logger) => opened?,
         () = &mut serving => return Ok(()),
@@ -182,9 +187,13 @@ pub(super) async fn serve_with<E: Engine>(
     periodic.spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
     periodic.spawn(etcd::end_leases(node.clone()));
     periodic.spawn(tso_window::keep_renewing(node.clone()));
+    if let Some(database) = database {
+        periodic.spawn(disk_space::keep_measuring(node.replica.clone(), database));
+    }
     let shutdown = async {
         shutdown.await;
         gate.set_stopping();
+        node.replica.with_member(|member| member.process.is_stopping = true);
     };
     let early_end = tokio::select! {
         () = &mut serving => Some(Ok(())),
@@ -261,10 +270,11 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
 /// Why `/ready` fails. A member without a vote counts as ready, because it may have to wait for others to get one.
 fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
     let view = node.replica.view().borrow().clone();
-    let disk_fault = || node.replica.with_member(|member| member.status_of(node.own.member_id)).disk_fault();
+    let (status, has_caught_up) =
+        node.replica.with_member(|member| (member.status_of(node.own.member_id), member.has_caught_up()));
     if let Some(error) = node.replica.corruption() {
         Some(format!("cannot read its state: {error}. {CORRUPTION_REMEDY}"))
-    } else if disk_fault() == Some(DiskFault::Hung) {
+    } else if status.disk_fault() == Some(DiskFault::Hung) {
         Some("disk is hung: a write to the data directory does not finish; check the device".to_owned())
     } else if let Some(storage::Error::Region(timeout)) = &view.failure {
         Some(timeout.message.clone())
@@ -274,6 +284,10 @@ fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
         Some("joining: waiting for the state of the scheduler group".to_owned())
     } else if node.members().1.is_none() {
         Some("no leader: a majority of the schedulers must be running and reachable".to_owned())
+    } else if status.has_diverged {
+        Some("diverged: it has committed entries that the leader lacks; run `tinykv-ctl health`".to_owned())
+    } else if !has_caught_up {
+        Some("catching up with the leader".to_owned())
     } else {
         None
     }
@@ -309,9 +323,10 @@ pub(super) async fn open<E: Engine>(
     let own = |member_id| options.identity.to_wire(scheme, member_id);
     let found = || group::found(&engine, options.state, own(members::new_id()));
     let mut others = Vec::new();
+    let has_state = group::has_state(&engine).map_err(failed)?;
     let identity = match group::identity(&engine).map_err(failed)? {
         Some(identity) => identity,
-        None if group::has_state(&engine).map_err(failed)? => found()?,
+        None if has_state => found()?,
         None => match create_or_join(options, &extra, progress, logger).await {
             Decision::Create => found()?,
             Decision::Join(addresses) => {
@@ -326,7 +341,25 @@ pub(super) async fn open<E: Engine>(
     let log = logger.new(o!("group" => "schedulers"));
     let mut member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
     member.set_max_clock_drift(extra.max_clock_drift.0);
+    if extra.accepts_loss {
+        warn!(log, "continuing without lost writes, because the data directory has the file ACCEPT_LOSS");
+        member.accept_loss();
+    }
     let address = options.identity.advertise_addr.clone();
+    if has_state && member.is_alone() {
+        let mut peers = peers(options, &extra);
+        let view = member.view();
+        let learners = view.members.values().filter_map(|it| it.address()).filter(|other| *other != address);
+        peers.extend(learners.map(str::to_owned));
+        if let Some(leader) = first_start::rival_leader(identity.cluster_id, &address, &peers, &options.security).await
+        {
+            let reason = format!(
+                "this data directory knows no other voter, but the scheduler at {leader} leads the same cluster. Move \
+                 the directory aside, and start again with --join"
+            );
+            return Err(Error::Join { reason });
+        }
+    }
     let transport = Transport::new(identity, address, options.security.clone(), Handle::current(), log.clone());
     let replica = Replica::new(engine, member, transport, options.clock.clone(), log);
     replica.know(&others);

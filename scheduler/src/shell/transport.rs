@@ -129,13 +129,10 @@ impl Transport {
         Link { address: address.to_owned(), recorded: address.to_owned(), queue, quota, task: task.abort_handle() }
     }
 
-    /// Adopts the address in the metadata of an incoming stream that has passed [`check_sender`].
-    pub(crate) fn learn_address(&self, metadata: &MetadataMap) {
-        let text = |key: &str| metadata.get(key)?.to_str().ok();
-        let Some(member_id) = text(MEMBER).and_then(|id| id.parse::<u64>().ok()) else { return };
+    /// Adopts the address from which a member speaks.
+    pub(crate) fn learn_address(&self, member_id: u64, address: &str) {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        // Older releases name no address.
-        let (Some(link), Some(address)) = (links.get_mut(&member_id), text(ADDRESS)) else { return };
+        let Some(link) = links.get_mut(&member_id) else { return };
         if link.address != address {
             info!(self.dialer.logger, "another scheduler has a new address"; "member" => member_id, "to" => address);
             let recorded = std::mem::take(&mut link.recorded);
@@ -161,7 +158,8 @@ impl Transport {
         let Some(link) = links.get(&message.to) else { return };
         if message.msg_type() == MessageType::MsgSnapshot {
             self.runtime.spawn(self.dialer.clone().send_snapshot(link.address.clone(), message));
-        } else {
+        } else if !message.entries.is_empty() || link.queue.capacity() > QUEUE / 2 {
+            // On a slow link, heartbeats pile up behind entries. They must not displace further entries.
             let bytes = message.entries.iter().map(raft_core::entry_size).sum::<u64>().min(QUEUE_BYTES as u64);
             // Who is so far behind hears of it with the next heartbeat.
             if let Ok(permit) = link.quota.clone().try_acquire_many_owned(bytes as u32) {
@@ -256,6 +254,12 @@ async fn send_pieces(stream: &mpsc::Sender<Piece>, message: Vec<u8>) -> bool {
             return true;
         }
     }
+}
+
+/// The member id and the address of a stream's sender. Earlier releases name no address.
+pub(crate) fn sender(metadata: &MetadataMap) -> Option<(u64, &str)> {
+    let text = |key: &str| metadata.get(key)?.to_str().ok();
+    Some((text(MEMBER)?.parse().ok()?, text(ADDRESS)?))
 }
 
 /// Does a stream with this metadata come from a scheduler of this cluster?

@@ -149,6 +149,7 @@ impl<E: Engine> Cluster<E> {
         put_message(&mut batch, Bytes::from_static(records::CONFIG), &config);
         self.records.commit(batch, Durability::Sync)?;
         self.max_peer_count = config.max_peer_count;
+        self.operators.note_changed_premises();
         Ok(())
     }
 }
@@ -165,6 +166,6 @@ fn create<E: Engine>(records: &Records<E>, options: Options) -> Result<u64> {
             records.commit_u64(records::CLUSTER_ID, cluster_id)?;
             Ok(cluster_id)
         }
-        None => foreign("the cluster's data is missing from the database; restore it from a backup"),
+        None => foreign("the cluster's data is missing from the database"),
     }
 }

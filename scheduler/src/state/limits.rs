@@ -5,10 +5,10 @@ use proto::metapb::Store;
 
 use super::error::{Error, Result};
 
-/// The longest region boundary. A store's keys have at most 64 KiB, and grow when they are encoded.
-pub(crate) const MAX_BOUND_BYTES: usize = 80 << 10;
+/// The longest region boundary.
+pub(crate) const MAX_BOUND_BYTES: usize = storage::boundary::MAX_BYTES;
 /// Most regions that one split may create.
-pub(crate) const MAX_SPLIT_COUNT: u32 = 1024;
+pub(crate) const MAX_SPLIT_COUNT: u32 = storage::boundary::MAX_PER_SPLIT as u32;
 /// Most peers of a region.
 pub(crate) const MAX_PEERS: usize = 64;
 /// Most replicas of a region that can be asked for.

@@ -79,6 +79,9 @@ impl<E: Engine> Cluster<E> {
         let only_counts = self.stores.get(store.id).is_ok_and(|known| known.meta == previous);
         self.records.commit(batch, if only_counts { Durability::Buffered } else { Durability::Sync })?;
         self.stores.put(store);
+        if !only_counts {
+            self.operators.note_changed_premises();
+        }
         Ok(())
     }
 }

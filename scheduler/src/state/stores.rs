@@ -43,6 +43,8 @@ pub struct StoreInfo {
     has_moved: bool,
     /// Since its last heartbeat, it has tried to start at another address.
     is_moving: bool,
+    /// The number of its last contact; see [`StoreRegistry::last_contact`].
+    last_contact: u64,
     /// Its downtime; see [`StoreRegistry::advance_downtimes`].
     silent_ms: u64,
     /// The downtime on disk; see [`super::downtime`].
@@ -66,6 +68,7 @@ impl StoreInfo {
             has_stopped: false,
             has_moved: false,
             is_moving: false,
+            last_contact: 0,
             silent_ms: 0,
             persisted_downtime_ms: 0,
             missed_transfer: false,
@@ -195,6 +198,7 @@ pub struct StoreRegistry {
     since_ms: Option<u64>,
     /// When the downtimes were last advanced.
     counted_ms: Option<u64>,
+    last_contact: u64,
 }
 
 impl StoreRegistry {
@@ -204,7 +208,7 @@ impl StoreRegistry {
             let silent_ms = downtimes.get(&meta.id).copied().unwrap_or_default();
             (meta.id, StoreInfo { silent_ms, persisted_downtime_ms: silent_ms, ..StoreInfo::new(meta) })
         };
-        Self { stores: stores.into_iter().map(info).collect(), since_ms: None, counted_ms: None }
+        Self { stores: stores.into_iter().map(info).collect(), ..Self::default() }
     }
 
     /// The store with this id, tombstones included.
@@ -221,6 +225,21 @@ impl StoreRegistry {
     /// All stores, ordered by id, tombstones included.
     pub fn iter(&self) -> impl Iterator<Item = &StoreInfo> {
         self.stores.values()
+    }
+
+    /// The number of the last heartbeat or health report of any store. Unlike a time, it is exact and never goes back.
+    pub(crate) fn last_contact(&self) -> u64 {
+        self.last_contact
+    }
+
+    pub(crate) fn record_contact(&mut self, store_id: u64) {
+        self.last_contact += 1;
+        self.stores.entry(store_id).and_modify(|store| store.last_contact = self.last_contact);
+    }
+
+    /// Whether a store was heard at or after the contact with this number.
+    pub(crate) fn is_heard_since(&self, store_id: u64, contact: u64) -> bool {
+        self.stores.get(&store_id).is_some_and(|store| store.last_contact >= contact.max(1))
     }
 
     /// Checks that no other process runs as this store.
@@ -373,6 +392,7 @@ impl StoreRegistry {
         if known.is_other_incarnation(stats.incarnation) {
             return Err(known.runs());
         }
+        self.record_contact(stats.store_id);
         if let Some(store) = self.stores.get_mut(&stats.store_id) {
             // After a graceful shutdown, the store may restart at another address at once.
             (store.last_heartbeat_ms, store.has_stopped) = (Some(now_ms), stats.is_stopping);

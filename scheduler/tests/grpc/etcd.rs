@@ -220,7 +220,7 @@ async fn answers_that_nobody_reads_take_no_more_than_their_room() {
     let delete = RequestOp { request: Some(request_op::Request::RequestDeleteRange(delete)) };
     let greedy = TxnRequest { success: [vec![delete], vec![read; 100]].concat(), ..Default::default() };
     let refused = kv.txn(greedy).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    assert_eq!(refused.code(), Code::InvalidArgument, "it never fits: {refused}");
 
     let mut answers = Vec::new();
     for _ in 0..10 {

@@ -88,5 +88,5 @@ fn regions_are_split_where_clients_want_them_to_begin() {
     let answer = park.cluster.region_heartbeat(parts).unwrap();
     assert!(park.cluster.dispatch(answer, park.now_ms).split_region.is_none());
     assert_eq!(park.cluster.operator(2).unwrap().status, OperatorStatus::Success);
-    assert!(park.cluster.split_at(&vec![Bytes::new(); 2_000], 0).is_err());
+    assert!(park.cluster.split_at(&vec![Bytes::new(); 7_000], 0).is_err());
 }

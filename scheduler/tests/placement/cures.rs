@@ -27,6 +27,8 @@ const NAMED_FAULTS: &[Fault] = &[
     SlowDisk,
     HungDisk,
     FullDisk,
+    NoInodes,
+    Diverged,
     Lagging,
     NoHeartbeats,
     Outdated,
@@ -240,6 +242,21 @@ fn every_kind_of_problem_has_a_case() {
     for (_, test) in cases.iter().filter(|case| case.cause == "elsewhere").flat_map(|case| &case.cures) {
         let (file, name) = test.split_once(' ').unwrap();
         assert!(read_to_string(format!("../{file}")).expect(file).contains(&format!("fn {name}()")), "no test {test}");
+    }
+}
+
+/// Advice that is right for one store can fail if it applies to all at once.
+#[test]
+fn every_fault_of_a_store_has_a_case_with_all_stores() {
+    let cases = advice_cases();
+    // These faults concern a store's part in one transfer, or one region.
+    let is_of_store = |fault: &&Fault| ![DropsSnapshots, SendsNoSnapshots, Diverged, Unsplittable].contains(fault);
+    let faults = NAMED_FAULTS.iter().filter(is_of_store).map(|fault| format!("{fault:?}"));
+    for fault in faults.chain(["stop", "corrupt"].map(str::to_owned)) {
+        assert!(
+            cases.iter().any(|case| case.cause.contains(&format!("{fault} 1 2 3"))),
+            "no case with `{fault} 1 2 3`"
+        );
     }
 }
 

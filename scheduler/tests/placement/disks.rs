@@ -1,7 +1,9 @@
 //! Unequal, full and faulty disks: replicas spread in proportion, and leave the stores that may get none.
 
+use proto::healthpb::ReplicaReport;
 use proto::metapb::StoreLabel;
-use scheduler::state::OperatorKind;
+use proto::pdpb::StoreStats;
+use scheduler::state::{Author, OperatorKind};
 
 use crate::faulty::Fault::*;
 use crate::faulty::Faulty;
@@ -84,6 +86,65 @@ fn new_stores_take_over_from_full_ones() {
         park.check_complete();
         assert!(full.iter().all(|store| park.loads()[store] == (0, 0)), "{full:?}: {:?}", park.loads());
     }
+}
+
+/// Stores 1 to 3 lack these MiB, and free a replica's 10 MiB only `delay` rounds after it has left. Returns the moves
+/// off each until a majority of them will have space.
+fn moves_until_writes_resume(missing: [u64; 3], delay: usize, first_report: usize) -> [u64; 3] {
+    let mut park = Park::new(3, 4, &vec![vec![1, 2, 3]; 35]).on();
+    let mut history = vec![[0; 3]; delay];
+    for round in 0..500 {
+        let moved = [1, 2, 3].map(|store| (1..=35).filter(|id| !park.stores_of(*id).contains(&store)).count() as u64);
+        history.push(moved);
+        let lacks = |moved: [u64; 3], at: usize| missing[at].saturating_sub(10 * moved[at]) << 20;
+        if (0..3).filter(|at| lacks(moved, *at) == 0).count() >= 2 {
+            assert!(park.decisions.iter().all(|it| it.author != Author::Repair), "an eviction has cut a move short");
+            return moved;
+        }
+        for (at, store_id) in (0..3).zip(1..) {
+            let (freed, mut report) = (history[history.len() - 1 - delay], ReplicaReport::default());
+            (report.store_id, report.missing_bytes) =
+                (store_id, if round < first_report { 0 } else { lacks(freed, at) });
+            report.lacks_space = report.missing_bytes > 0;
+            park.cluster.report_replicas(report).unwrap();
+            let available = (10 * freed[at]).saturating_sub(missing[at]) << 20;
+            let stats = StoreStats { store_id, capacity: 1 << 40, available, ..Default::default() };
+            park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+        }
+        assert!(park.store_reports(4));
+        park.look();
+        (1..=35).for_each(|id| park.region_reports(id));
+    }
+    panic!("the regions stay read-only: {:?}", history.last());
+}
+
+#[test]
+fn a_new_store_frees_a_majority_of_full_ones_with_the_fewest_moves() {
+    for delay in [0, 200] {
+        assert_eq!(moves_until_writes_resume([51, 51, 51], delay, 0), [6, 6, 0]);
+        assert_eq!(moves_until_writes_resume([51, 51, 51], delay, 1), [6, 6, 0], "heartbeats come first");
+        assert_eq!(moves_until_writes_resume([400, 15, 300], delay, 0), [0, 2, 30]);
+    }
+}
+
+#[test]
+fn a_leader_leaves_a_store_that_rejects_writes_for_one_that_is_only_nearly_full() {
+    let mut park = Park::new(3, 3, &[vec![1, 2, 3]]).on();
+    for (store_id, available) in [(1, 0), (2, 0), (3, 1 << 20)] {
+        let stats = StoreStats { store_id, capacity: 1 << 40, available, ..Default::default() };
+        park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+    }
+    park.look();
+    assert_eq!(park.decisions[0].kind, OperatorKind::TransferLeader { store_id: 3 });
+}
+
+#[test]
+fn a_full_leader_is_not_evicted_to_a_slow_disk_again_and_again() {
+    let mut world = Faulty::new(4, 1, true, &[(2, SlowDisk)]);
+    world.run(20);
+    world.faults.extend([(1, FullDisk), (3, FullDisk)]);
+    world.run_until(60, |world| world.park.stores_of(1).contains(&4));
+    assert!(world.park.decisions.iter().all(|it| it.kind != OperatorKind::TransferLeader { store_id: 2 }));
 }
 
 #[test]

@@ -32,6 +32,12 @@ pub enum Fault {
     /// Its heartbeats stop, and its health reports continue.
     HungDisk,
     FullDisk,
+    /// Its disk has few inodes left.
+    NoInodes,
+    /// It has committed entries that the leader of region 1 lacks.
+    Diverged,
+    /// It has got SIGTERM, and still works.
+    Stopping,
     /// Its followers stay behind, which only their leaders notice.
     Lagging,
     /// Like a hung disk that no report shows.
@@ -166,6 +172,9 @@ impl Faulty {
         let (mut serving_regions, mut read_only_regions, mut replicas) =
             (Vec::new(), Vec::new(), ReplicaReport::default());
         (replicas.store_id, replicas.lacks_space) = (store_id, self.has(store_id, Fault::FullDisk));
+        (replicas.lacks_inodes, replicas.is_stopping) =
+            (self.has(store_id, Fault::NoInodes), self.has(store_id, Fault::Stopping));
+        replicas.diverged.extend(self.has(store_id, Fault::Diverged).then_some(1));
         for region in led {
             let id = region.region.as_ref().unwrap().id;
             serving_regions.push(id);
@@ -192,7 +201,7 @@ impl Faulty {
         let wall_ms = now_ms + if self.has(store_id, Fault::FastClock) { 60_000 } else { 0 };
         let clock = CompareClocksRequest { store_id, wall_ms, token: now_ms, ..Default::default() };
         let (cluster, format) = (&mut self.park.cluster, proto::format::CURRENT);
-        cluster.compare_clocks(&clock, LeaderClocks::new(0, now_ms, now_ms, now_ms), &BTreeMap::new());
+        cluster.compare_clocks(&clock, LeaderClocks::new(1, now_ms, now_ms, now_ms), &[(1, Default::default())].into());
         cluster
             .report_store(StoreReport { store_id, format, unheard_stores, unsplittable_regions, ..Default::default() })
             .unwrap();
@@ -210,7 +219,11 @@ impl Faulty {
             damaged_regions_id: corrupted.map(|(id, _)| *id).collect(),
             region_count: count as u32,
             capacity: 200 << 30,
-            available: if self.has(store_id, Fault::FullDisk) { 0 } else { 100 << 30 },
+            available: match self.faults.get(&store_id) {
+                Some(Fault::FullDisk) => 0,
+                Some(Fault::NoInodes) => 100 << 20,
+                _ => 100 << 30,
+            },
             receiving_snap_count: self.advanced.remove(&store_id).unwrap_or_default().into(),
             ..Default::default()
         };

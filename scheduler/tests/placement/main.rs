@@ -15,6 +15,7 @@ mod load_splits;
 mod merges;
 mod obedient;
 mod places;
+mod premises;
 mod project3c_admission;
 mod project3c_balance;
 mod project3c_heartbeats;

@@ -225,3 +225,14 @@ fn a_store_that_is_shown_as_disconnected_is_no_part_of_the_quorum_that_a_removal
     let error = cluster.remove_store(3, true, now_ms).unwrap_err().to_string();
     assert!(error.contains("no quorum without store 3"), "{error}");
 }
+
+#[test]
+fn a_store_that_is_shutting_down_makes_no_quorum() {
+    let mut world = Faulty::new(3, 1, false, &[]);
+    world.run(11);
+    let since = world.park.cluster.report_mark();
+    world.faults.insert(3, Stopping);
+    world.run(1);
+    assert!(world.park.cluster.stop_obstacle(&[2], since).unwrap().unwrap().contains("store 3 is shutting down"));
+    assert_eq!(world.park.cluster.stop_obstacle(&[3], since).unwrap(), None);
+}

@@ -52,12 +52,16 @@ impl Group {
     }
 
     pub async fn start_with(flags: Vec<String>) -> Self {
-        let addresses = vec![free_address(), free_address(), free_address()];
-        let mut group =
-            Self { folder: tempfile::tempdir().unwrap(), addresses, flags, processes: vec![None, None, None] };
+        let mut group = Self::prepare(flags);
         (0..3).for_each(|number| group.run(number));
         group.wait_complete().await;
         group
+    }
+
+    /// None of the three runs yet.
+    pub fn prepare(flags: Vec<String>) -> Self {
+        let addresses = vec![free_address(), free_address(), free_address()];
+        Self { folder: tempfile::tempdir().unwrap(), addresses, flags, processes: vec![None, None, None] }
     }
 
     pub fn data_dir(&self, number: usize) -> PathBuf {
@@ -83,7 +87,14 @@ impl Group {
         process.wait().unwrap();
     }
 
-    fn terminate(&mut self, number: usize) -> ExitStatus {
+    pub async fn wait_for_exit(&mut self, number: usize) -> ExitStatus {
+        let process = self.processes[number].as_mut().unwrap();
+        let status = wait_until("exit", async || process.try_wait().unwrap()).await;
+        self.processes[number] = None;
+        status
+    }
+
+    pub fn terminate(&mut self, number: usize) -> ExitStatus {
         let mut process = self.processes[number].take().unwrap();
         assert!(Command::new("kill").args(["-TERM", &process.id().to_string()]).status().unwrap().success());
         process.wait().unwrap()
@@ -230,9 +241,7 @@ async fn schedulers_come_back_without_their_disks_and_go_for_good() {
     let url = format!("http://{}", group.addresses[leader]);
     let going = members.iter().find(|member| member.client_urls[0] == url).unwrap().member_id;
     client.remove_scheduler(going).await.unwrap();
-    let mut removed = group.processes[leader].take().unwrap();
-    let status = wait_until("end of the removed one", async || removed.try_wait().unwrap()).await;
-    assert_eq!(status.code(), Some(1));
+    assert_eq!(group.wait_for_exit(leader).await.code(), Some(1));
     assert_eq!(client.get_members().await.unwrap().0.len(), 2);
     assert!(client.alloc_id().await.unwrap() > id);
 }

@@ -3,6 +3,7 @@
 // Real processes run in real time.
 #![allow(clippy::disallowed_types)]
 
+mod directories;
 mod etcd;
 mod etcd_quota;
 mod group;

@@ -2,6 +2,7 @@
 //!
 //! Owner: one task per store. Invariant: it never waits for the disk, so that a hung disk can be reported.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::SchedulerClient;
@@ -9,18 +10,22 @@ use raftstore::Router;
 use raftstore::ext::health::HealthReporter;
 use slog::{Logger, debug};
 use storage::Engine;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::disk_space::DiskSpace;
 use crate::stop::StopSignal;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(2);
 
-/// Reports until `stop`.
+/// Reports until `stop`, and at once whenever `report_now` is notified.
 pub(super) async fn run<E: Engine>(
     store_id: u64,
     router: Router<E>,
+    space: DiskSpace,
     scheduler: SchedulerClient,
+    report_now: Arc<Notify>,
     stop: StopSignal,
     log: Logger,
 ) {
@@ -28,13 +33,15 @@ pub(super) async fn run<E: Engine>(
         let mut reporter = HealthReporter::new(store_id);
         loop {
             let health = reporter.report(&router);
+            let mut replicas = reporter.replicas(&router, &health);
+            replicas.lacks_inodes = space.lacks_inodes();
             // A report that is retried for long would pass for a recent one.
-            let replicas = timeout(MAX_DELAY, scheduler.report_replicas(reporter.replicas(&router, &health)));
+            let replicas = timeout(MAX_DELAY, scheduler.report_replicas(replicas));
             let (health, replicas) = tokio::join!(scheduler.report_health(health), replicas);
             if let Err(error) = health.and(replicas.unwrap_or(Ok(()))) {
                 debug!(log, "cannot send the health report"; "error" => %error);
             }
-            tokio::time::sleep(INTERVAL).await;
+            let _is_due = timeout(INTERVAL, report_now.notified()).await;
         }
     };
     tokio::select! {

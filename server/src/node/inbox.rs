@@ -94,6 +94,10 @@ impl<E: Engine> RaftInbox for Inbox<E> {
         self.space.takes_entries()
     }
 
+    fn applied_index(&self, region_id: u64) -> u64 {
+        self.router.status_of(region_id).map_or(0, |status| status.applied)
+    }
+
     fn heard_from(&self, store_id: u64) {
         self.transport.heard_from(store_id);
     }

@@ -62,5 +62,5 @@ impl Drop for Reclaimer {
 
 /// Whether `bytes` fit twice: they are an estimate, and a compaction that fills the disk stops the store.
 pub(super) fn has_space(path: &Path, bytes: u64) -> bool {
-    rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) / 2 >= bytes)
+    program::FreeSpace::of(path).is_ok_and(|space| space.available / 2 >= bytes)
 }

@@ -10,7 +10,7 @@ use raftstore::threads::RunningStore;
 use raftstore::{Engines, Router};
 use slog::{Logger, info, warn};
 use storage::Engine;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::addresses::{self, StoreAddresses, Upkeep};
 use super::bootstrap::{self, raftstore_error, scheduler_error};
@@ -151,7 +151,13 @@ pub async fn start<E: Engine>(
     let raw = RawCommands::new(storage, limits, time.clone(), ident.cluster_id, metrics.clone())
         .with_load_sink(move |region_id, keys| regions.count_keys_read(region_id, keys))
         .with_max_response_bytes(config.storage.max_response_size.as_usize());
-    let inbox = Inbox { identity, router: router.clone(), transport: transport.clone(), space, log: log.clone() };
+    let inbox = Inbox {
+        identity,
+        router: router.clone(),
+        transport: transport.clone(),
+        space: space.clone(),
+        log: log.clone(),
+    };
     let answers = AnswerMemory::new(config.server.answer_memory.as_usize(), &metrics);
     let concurrency = config.server.batch_concurrency;
     let service = TikvService::new(raw, answers, inbox, concurrency, metrics.clone(), servers_stop.clone());
@@ -189,10 +195,13 @@ pub async fn start<E: Engine>(
     tokio::spawn(reporter.run(servers_stop.clone()));
     let load = super::load_reports::LoadReporter::new(ident.store_id, metrics.clone());
     tokio::spawn(load.run(scheduler.clone(), servers_stop.clone(), log.clone()));
+    let report_health = Arc::new(Notify::new());
     tokio::spawn(super::health::run(
         ident.store_id,
         router.clone(),
+        space,
         scheduler.clone(),
+        report_health.clone(),
         servers_stop.clone(),
         log.clone(),
     ));
@@ -254,6 +263,7 @@ pub async fn start<E: Engine>(
         upkeep,
         teller,
         registration,
+        report_health,
         log,
     };
     let task = tokio::spawn(async move {
@@ -344,6 +354,7 @@ struct Member<E: Engine> {
     upkeep: Upkeep,
     teller: DeadlockTask,
     registration: Registration,
+    report_health: Arc<Notify>,
     log: Logger,
 }
 
@@ -361,16 +372,23 @@ impl<E: Engine> Member<E> {
         let (servers_trigger, servers_stop) = stop::pair();
         let serving = self.servers.run(servers_stop);
         tokio::pin!(serving);
+        let begin_stop = || {
+            // First, so that `can-stop` knows of it before `/ready` fails.
+            self.running.router().announce_shutdown();
+            self.report_health.notify_one();
+            readiness.set_stopping();
+        };
         let result = tokio::select! {
             served = &mut serving => served,
             () = stop.stopped() => {
-                readiness.set_stopping();
+                begin_stop();
                 // While this store leads, it needs the streams of the others.
                 hand_over(self.running.router(), &self.log).await;
                 servers_trigger.stop();
                 serving.await
             }
             Ok(error) = failure => {
+                begin_stop();
                 // If it is the disk with the data, raft still works.
                 if matches!(error, raftstore::Error::Engine(_)) {
                     hand_over(self.running.router(), &self.log).await;

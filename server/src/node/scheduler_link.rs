@@ -314,12 +314,10 @@ impl<E: Engine> Reporter<E> {
     fn complete(&mut self, mut stats: pdpb::StoreStats) -> pdpb::StoreStats {
         stats.largest_id = self.router.meta().lock().largest_id();
         stats.newest_timestamp = self.router.concurrency().newest();
-        if let Ok(space) = rustix::fs::statvfs(&self.storage.data_dir) {
-            stats.capacity = space.f_blocks.saturating_mul(space.f_frsize);
+        if let Ok(space) = program::FreeSpace::of(&self.storage.data_dir) {
+            (stats.capacity, stats.used_size) = (space.capacity, space.used);
             // What the store keeps for itself is not there for writes.
-            stats.available =
-                space.f_bavail.saturating_mul(space.f_frsize).saturating_sub(self.storage.reserve_space.0);
-            stats.used_size = stats.capacity.saturating_sub(space.f_bfree.saturating_mul(space.f_frsize));
+            stats.available = space.available.saturating_sub(self.storage.reserve_space.0);
         }
         self.load.add_to(&mut stats, SystemClock.unix_seconds());
         stats

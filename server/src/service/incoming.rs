@@ -36,7 +36,7 @@ impl<T> Incoming<T> {
     /// The next message, and what it takes until that is dropped; `None` at the end of the stream.
     ///
     /// # Errors
-    /// Those of the stream; RESOURCE_EXHAUSTED if there is no room.
+    /// Those of the stream; RESOURCE_EXHAUSTED or OUT_OF_RANGE if there is no room.
     pub async fn next(&mut self) -> Result<Option<(T, Option<Taken>)>, Status> {
         let next = poll_fn(|cx| {
             let _turn = self.room.as_ref().map(|room| room.turn());

@@ -39,6 +39,10 @@ pub trait RaftInbox: Send + Sync + 'static {
     fn deliver_snapshot(&self, snapshot: ReceivedSnapshot);
     /// Whether the disk has space for a snapshot's files. Peers decide about entries themselves.
     fn takes_entries(&self) -> bool;
+    /// The applied index of a region's peer on this store, or 0.
+    fn applied_index(&self, _region_id: u64) -> u64 {
+        0
+    }
     /// A store has opened a stream to this one: it is alive.
     fn heard_from(&self, store_id: u64);
     /// A stream was refused because it does not come from this cluster. People have to hear of it.
@@ -111,6 +115,7 @@ impl RaftReceiver {
             false => Err(Status::resource_exhausted("the disk of this store is full")),
         };
         check_space()?;
+        traffic.note_applied(message.to_peer.unwrap_or_default().id, self.inbox.applied_index(message.region_id));
         let received = tokio::select! {
             biased;
             received = traffic.receive_checked(message, &mut stream, check_space) => received?,

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The memory is divided among the connections (see [`super::shares`]). What finds no room is refused with
-//! RESOURCE_EXHAUSTED.
+//! RESOURCE_EXHAUSTED, or with OUT_OF_RANGE if it would never fit.
 //!
 //! Streams between stores have as much again for themselves, because they must not wait for clients (see [`super::incoming`]).
 
@@ -83,7 +83,7 @@ impl RequestMemory {
     /// Counts a request from now on. Its body takes room as it comes, and its handler finds the room among the extensions.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED.
+    /// RESOURCE_EXHAUSTED or OUT_OF_RANGE.
     pub fn admit(self: &Arc<Self>, request: Request<Body>) -> Result<(Request<Body>, Arc<RequestRoom>), Status> {
         let mut taken = self.nothing(client(request.extensions()));
         taken.add(2 * BASE + size(request.headers())).map_err(unexecuted)?;
@@ -106,12 +106,13 @@ impl RequestMemory {
             return Ok(());
         }
         self.refused.inc();
-        let reason = "the request memory quota is exhausted; read pending responses, or send less data at once";
-        let status = Status::resource_exhausted(reason);
         Err(if total.saturating_add(2 * BASE) <= self.shares.largest() {
-            marked(status, proto::IS_TRANSIENT)
+            let reason = "the request memory quota is exhausted; read pending responses, or send less data at once";
+            marked(Status::resource_exhausted(reason), proto::IS_TRANSIENT)
         } else {
-            status
+            Status::out_of_range(
+                "the request exceeds the request memory quota; send less, or raise server.request-memory",
+            )
         })
     }
 }
@@ -227,7 +228,7 @@ impl RequestRoom {
     /// The only message of the request was decoded, and had so many parts.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED: the request has to be dropped.
+    /// RESOURCE_EXHAUSTED or OUT_OF_RANGE: the request has to be dropped.
     pub fn decoded(&self, parts: usize) -> Result<(), Status> {
         self.messages().front_mut().map_or(Ok(()), |message| message.add(parts * PART))
     }
@@ -240,7 +241,7 @@ impl RequestRoom {
     /// The next message of a stream was decoded, and had so many parts. What it takes is the caller's from now on.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED: the message has to be dropped.
+    /// RESOURCE_EXHAUSTED or OUT_OF_RANGE: the message has to be dropped.
     pub fn next_message(&self, parts: usize) -> Result<Taken, Status> {
         let message = self.messages().pop_front();
         let mut message = message.unwrap_or_else(|| self.request.memory.nothing(self.request.client));
@@ -267,8 +268,9 @@ mod tests {
         let request = room(&memory);
         request.begin(MIB).unwrap();
         assert_eq!(metrics.request_bytes.get(), (BASE + MIB - BASE) as i64);
-        assert_eq!(room(&memory).begin(2 * MIB).unwrap_err().code(), tonic::Code::ResourceExhausted);
-        assert_eq!(metrics.requests_refused.get(), 1);
+        assert_eq!(room(&memory).begin(3 * MIB / 2).unwrap_err().code(), tonic::Code::ResourceExhausted);
+        assert_eq!(room(&memory).begin(2 * MIB).unwrap_err().code(), tonic::Code::OutOfRange);
+        assert_eq!(metrics.requests_refused.get(), 2);
         drop(request);
         assert_eq!(metrics.request_bytes.get(), 0);
     }

@@ -126,6 +126,11 @@ impl SnapshotTraffic {
         self.progress().take_advanced()
     }
 
+    /// Records the applied index of a peer that is about to receive a snapshot.
+    pub(crate) fn note_applied(&self, peer_id: u64, applied: u64) {
+        self.progress().note_applied(peer_id, applied);
+    }
+
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.shared.progress.lock().expect("invariant: the lock is not poisoned")
     }

@@ -102,6 +102,8 @@ impl SnapshotTraffic {
         let slot = slot.ok_or_else(|| Status::resource_exhausted("too many snapshots are being received"))?;
         check_space()?;
         let peer_id = message.to_peer.unwrap_or_default().id;
+        let metadata = message.message.as_ref().and_then(|inner| inner.snapshot.as_ref()?.metadata.as_ref());
+        let index = metadata.map_or(0, |metadata| metadata.index);
         let sink = self.shared.store.receive(message);
         let sink = sink.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
@@ -145,7 +147,7 @@ impl SnapshotTraffic {
             (Some(status), _) => Err(status),
             (None, Err(error)) => Err(Status::data_loss(error.to_string())),
             (None, Ok(snapshot)) => {
-                self.progress().complete(peer_id);
+                self.progress().complete(peer_id, index);
                 Ok((snapshot, bytes))
             }
         }

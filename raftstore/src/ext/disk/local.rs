@@ -35,9 +35,7 @@ impl DiskState {
 
     /// The state for `free` bytes. Without hysteresis, it would change with every compaction.
     fn next(self, free: u64, reserve: u64) -> Self {
-        let is_below = |limit: u64, state: Self| {
-            free < limit.saturating_add(if self >= state { (limit / 8).min(MAX_HYSTERESIS) } else { 0 })
-        };
+        let is_below = |limit: u64, state: Self| free < if self >= state { with_hysteresis(limit) } else { limit };
         if is_below(reserve / FULL_DIVISOR, Self::Full) {
             Self::Full
         } else if is_below(reserve, Self::AlmostFull) {
@@ -48,6 +46,10 @@ impl DiskState {
     }
 }
 
+fn with_hysteresis(limit: u64) -> u64 {
+    limit.saturating_add((limit / 8).min(MAX_HYSTERESIS))
+}
+
 /// A store's own disk. It is [`DiskState::Normal`] until the first report.
 #[derive(Debug, Default)]
 pub struct LocalDisk {
@@ -56,6 +58,7 @@ pub struct LocalDisk {
     /// The bytes of required entries that a full disk still accepts before the next report.
     budget: AtomicU64,
     dropped: AtomicU64,
+    missing: AtomicU64,
 }
 
 impl LocalDisk {
@@ -64,6 +67,7 @@ impl LocalDisk {
         let state = self.state().next(free, reserve);
         self.reserve.store(reserve, Relaxed);
         self.budget.store(free.saturating_sub(reserve / FLOOR_DIVISOR) / COPIES, Relaxed);
+        self.missing.store(if state == DiskState::Normal { 0 } else { with_hysteresis(reserve) - free }, Relaxed);
         self.state.store(state as u32, Relaxed);
         state
     }
@@ -71,6 +75,11 @@ impl LocalDisk {
     /// The state as of the last report.
     pub fn state(&self) -> DiskState {
         DiskState::from_wire(self.state.load(Relaxed))
+    }
+
+    /// The bytes that must be freed before the state is [`DiskState::Normal`] again.
+    pub fn missing_bytes(&self) -> u64 {
+        self.missing.load(Relaxed)
     }
 
     /// Checks that this disk has space for a client's write.
@@ -121,6 +130,7 @@ mod tests {
         let report = |free| disk.report(free, 800);
         assert_eq!([800, 799, 899, 900, 800].map(report), [Normal, AlmostFull, AlmostFull, Normal, Normal]);
         assert_eq!([199, 224, 225, 200, 5000].map(report), [Full, Full, AlmostFull, AlmostFull, Normal]);
+        assert_eq!([700, 850, 900].map(|free| (report(free), disk.missing_bytes()).1), [200, 50, 0]);
         assert_eq!(disk.report(0, 0), Normal);
     }
 

@@ -6,9 +6,9 @@
 //! - The replica ignores `MsgTimeoutNow`. Healthy voters elect it only if no other log is as up to date.
 //! - It still votes and appends, because its log is intact and the quorum may need it.
 //!
-//! A disk that was restored to an older state has lost acknowledged entries. A heartbeat reveals that, because its
-//! commit index never exceeds the match index. Such a replica neither votes nor campaigns: it could elect a leader that
-//! lacks committed entries.
+//! A disk that was restored to an older state has lost acknowledged entries. A heartbeat reveals that
+//! ([`raft_core::Raft::lost_entries`]). Such a replica neither votes nor campaigns: it could elect a leader that lacks
+//! committed entries.
 //!
 //! Owner: the peer. None of this is persisted; after a restart, the next read finds the corruption again.
 
@@ -42,18 +42,16 @@ impl<E: Engine> Peer<E> {
     /// Compares what the leader knows of this replica's log with the log.
     pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
         let last = self.node.raft.last_index();
-        let is_of_leader = message.from == self.leadership.leader_id && message.term == self.leadership.term;
-        if message.msg_type() != MessageType::MsgHeartbeat || message.commit <= last || !is_of_leader {
-            return;
+        if let Some(index) = self.node.raft.lost_entries(message) {
+            // A log that is long enough may end with entries that the leader has replaced.
+            self.ext.acknowledged = self.ext.acknowledged.max(index).max(last + 1);
+            let what = format!("index {index} was acknowledged, but the log lacks it: the disk has an older state");
+            on_corruption(self, 0, &what);
         }
-        self.ext.acknowledged = self.ext.acknowledged.max(message.commit);
-        let what = format!(
-            "log ends at index {last}, but index {} was acknowledged: the disk has an older state",
-            message.commit
-        );
-        on_corruption(self, 0, &what);
         // Nothing here can be committed by that.
-        message.commit = 0;
+        if message.msg_type() == MessageType::MsgHeartbeat && self.has_lost_entries() {
+            message.commit = 0;
+        }
     }
 
     /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.

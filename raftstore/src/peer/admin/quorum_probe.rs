@@ -93,6 +93,7 @@ impl<E: Engine> Peer<E> {
                  start or replace them first"
             );
             slog::warn!(self.logger, "rejected a conf change"; "reason" => &reason);
+            ext::findings::report_rejection(self, &probe.command.request, &reason);
             return (probe.command.callback)(Err(Refusal::ServerIsBusy { reason }));
         }
         // Check again, because a disk may have filled up during the probe.

@@ -9,8 +9,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use bytes::Bytes;
 use proto::{metapb::Region, raft_cmdpb::BatchSplitRequest, raft_serverpb::PeerState};
-use storage::Engine;
+use storage::{Engine, boundary};
 
 use super::{split_ids::IdRequests, split_wait::WaitEvent};
 use crate::{
@@ -25,6 +26,9 @@ use crate::{
     refusal::Refusal,
     split::{CutPolicy, RegionSize, check_split_keys},
 };
+
+/// The most that an id takes in a log entry, with its share of the framing.
+const MAX_ID_BYTES: usize = 16;
 
 /// A peer's split state.
 #[derive(Default)]
@@ -166,10 +170,30 @@ impl<E: Engine> Peer<E> {
             Ok(()) => Ok(keys),
             Err(refusal) => ext::exact_split::check_requested_keys(self, keys, refusal),
         };
-        match checked {
+        match checked.and_then(|keys| self.check_split_size(keys)) {
             Ok(keys) => self.request_ids(keys, Waiting::Admin(callback), effects),
             Err(error) => callback(Err(error)),
         }
+    }
+
+    /// Rejects a split that the scheduler or the transport would never accept, so that its client does not retry.
+    fn check_split_size(&self, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Refusal> {
+        let id_bytes = MAX_ID_BYTES * (1 + self.region.peers.len());
+        let (bytes, limit) =
+            (keys.iter().map(|key| key.len() + id_bytes).sum::<usize>(), self.context.config.max_entry_bytes);
+        let reason = if keys.iter().any(|key| key.len() > boundary::MAX_BYTES) {
+            format!("a region boundary is limited to {} bytes; use shorter split keys", boundary::MAX_BYTES)
+        } else if keys.len() > boundary::MAX_PER_SPLIT || (keys.len() > 1 && bytes as u64 > limit) {
+            format!(
+                "a split is limited to {} boundaries and {limit} bytes, but this one has {} and {bytes}; send fewer keys \
+                 in each request",
+                boundary::MAX_PER_SPLIT,
+                keys.len()
+            )
+        } else {
+            return Ok(keys);
+        };
+        Err(self.admin_refused(reason))
     }
 
     pub(crate) fn on_split_checked(&mut self, checked: SplitChecked, effects: &mut Effects<E>) {

@@ -16,6 +16,7 @@ use proto::metapb::{Peer, PeerRole};
 use storage::Engine;
 
 use crate::state::operators::lags;
+use crate::state::placement::premises::IS_CORRUPTED;
 use crate::state::{Author, Cluster, Decision, Operator, OperatorKind, RegionInfo, Result, Step, StoreInfo};
 
 /// For this long after a replacement has begun, a store's report may still refer to the old peer.
@@ -67,7 +68,7 @@ impl<E: Engine> Cluster<E> {
                     }),
             };
             if let Some(kind) = ordered {
-                let why = format!("its replica on store {store_id} is corrupted");
+                let why = format!("its replica on store {store_id} {IS_CORRUPTED}");
                 let decision = Decision { region_id, kind, author: Author::Repair, why };
                 self.start_operator(decision, Vec::new(), now_ms)?;
             }

@@ -229,7 +229,12 @@ impl<E: Engine> Cluster<E> {
         let has_started = self.stores.iter().any(|store| store.meta.start_timestamp != 0);
         self.ext.features.format < format::CURRENT
             && (has_started || self.live_reports().next().is_some())
-            && self.format_before_recovery(None) != Some(format::CURRENT)
+            && !self.awaits_format_after_recovery()
+    }
+
+    /// Whether only stores that have not reported since a scheduler recovery keep the format down.
+    pub(crate) fn awaits_format_after_recovery(&self) -> bool {
+        self.format_before_recovery(None) == Some(format::CURRENT)
     }
 
     /// The pairs of stores of which the first receives no Raft messages from the second, although that one runs.

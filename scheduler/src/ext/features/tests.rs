@@ -50,7 +50,7 @@ fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::CURRENT, true));
     assert!(!problems(&cluster).contains("upgrade"));
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 1, but the cluster has format 8"), "{error}");
+    assert!(error.contains("store 4 supports data format 1, but the cluster has format 9"), "{error}");
     cluster.report_store(report(4)).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
 }
@@ -106,14 +106,14 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::SECOND, true));
     cluster.require_format(format::SECOND, "keyspaces").unwrap();
     let error = cluster.require_format(format::CURRENT, "merges").unwrap_err().to_string();
-    assert!(error.contains("need data format 8, but the cluster has format 2; upgrade or remove store 3"), "{error}");
+    assert!(error.contains("need data format 9, but the cluster has format 2; upgrade or remove store 3"), "{error}");
     assert!(problems(&cluster).contains("incomplete: region merges are off"));
 
     cluster.report_store(report(3)).unwrap();
     cluster.require_format(format::CURRENT, "merges").unwrap();
     cluster.report_store(second(4)).unwrap();
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 2, but the cluster has format 8"), "{error}");
+    assert!(error.contains("store 4 supports data format 2, but the cluster has format 9"), "{error}");
 }
 
 #[test]
@@ -123,6 +123,10 @@ fn an_incomplete_upgrade_names_what_the_cluster_format_lacks() {
         (format::FOURTH, "reads of often locked keys stay slow"),
         (format::SIXTH, "a resent raw write can be applied twice"),
         (format::WRITE_SESSIONS, "a large etcd deletion can stall the schedulers"),
+        (
+            format::ETCD_PIECES,
+            "`can-stop` may count a member that is shutting down, and an outdated scheduler may vote",
+        ),
     ] {
         let mut cluster = bootstrapped(&MemEngine::new());
         cluster.start_store(&Store { start_timestamp: 7, ..store(3) }, 0).unwrap();
@@ -145,4 +149,17 @@ fn after_a_recovery_an_older_store_joins_only_if_another_member_is_as_old() {
     cluster.start_store(&Store { start_timestamp: 7, ..store(1) }, 0).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
     assert!(problems(&cluster).contains("incomplete: reads of often locked keys"));
+}
+
+#[test]
+fn write_ids_that_are_off_after_a_recovery_are_a_problem_until_the_last_store_starts() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    (1..=3).for_each(|id| cluster.report_store(StoreReport { format: format::FOURTH, ..report(id) }).unwrap());
+    for id in 1..=3 {
+        assert!(problems(&cluster).contains("Write ids are off"), "{}", problems(&cluster));
+        assert_eq!(problems(&cluster).contains("Start or remove store 3."), id == 3);
+        cluster.report_store(report(id)).unwrap();
+        cluster.start_store(&Store { start_timestamp: 7, ..store(id) }, 0).unwrap();
+    }
+    assert!(!problems(&cluster).contains("Write ids are off"));
 }

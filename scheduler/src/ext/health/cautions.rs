@@ -18,7 +18,11 @@ impl<E: Engine> Cluster<E> {
             matches!(it.subject, Subject::Scheduler(_))
                 && matches!(
                     it.kind,
-                    Kind::SchedulerUnreachable | Kind::SchedulerDiverged | Kind::HungDisk | Kind::LowDisk
+                    Kind::SchedulerUnreachable
+                        | Kind::SchedulerDiverged
+                        | Kind::SchedulerOutdated
+                        | Kind::HungDisk
+                        | Kind::LowDisk
                 )
         };
         let absent = Vec::from_iter(problems.iter().filter(is_absent).map(|it| it.to_wire().scheduler_id));
@@ -41,7 +45,7 @@ impl<E: Engine> Cluster<E> {
                         problem.remedy = remedy.to_owned();
                     }
                 }
-                (Kind::SlowDisk, Subject::Scheduler(_))
+                (Kind::SlowDisk | Kind::SchedulerLagging, Subject::Scheduler(_))
                     if self.remedy_for_needed_scheduler(problem.to_wire().scheduler_id, &absent).is_some() =>
                 {
                     problem.remedy += " Keep it running for now: the schedulers' quorum needs it.";

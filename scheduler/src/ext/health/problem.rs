@@ -42,7 +42,7 @@ kinds! {
     StoreRemoving "store-removing" "A store is being removed.",
     StoreUnregistered "store-unregistered" "An unknown store holds replicas.",
     LinkBroken "link-broken" "Raft messages to or from a running store do not arrive.",
-    LowDisk "low-disk" "A store has little free space, or a scheduler has none.",
+    LowDisk "low-disk" "A disk has little free space, or few inodes.",
     SlowDisk "slow-disk" "A disk is very slow, or much slower than the others.",
     HungDisk "hung-disk" "A disk does not complete writes.",
     UnusedLabel "unused-label" "A label has no effect on placement.",
@@ -69,6 +69,10 @@ kinds! {
     StoreLagging "store-lagging" "A store runs, but its replicas stay behind their leaders.",
     RegionAtRisk "region-at-risk" "The failure of one more store would stop regions.",
     EtcdQuotaFull "etcd-quota-full" "The etcd API rejects writes that do not fit its quota.",
+    SchedulerOutdated "scheduler-outdated" "A scheduler runs on an old copy of its data directory, and does not vote.",
+    SchedulerLagging "scheduler-lagging" "A scheduler runs, but stays behind the leader.",
+    ReplicaDiverged "replica-diverged" "A store has committed entries that their regions' leaders lack.",
+    WriteIdsOff "write-ids-off" "After a scheduler recovery, a resent raw write can be applied twice.",
 }
 
 impl Kind {

@@ -6,7 +6,7 @@
 //! Owner: the [`Cluster`], in memory. Invariant: a report expires, so a region whose leader is silent has no current
 //! replica.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::healthpb::{DiskCondition, ReplicaReport};
 use proto::metapb::Peer;
@@ -78,6 +78,8 @@ impl<E: Engine> Cluster<E> {
         self.stores.get_live(report.store_id)?;
         report.current.values_mut().for_each(|regions| regions.ids.sort_unstable());
         report.unapplied.sort_unstable();
+        self.stores.record_contact(report.store_id);
+        std::mem::take(&mut report.rejected).iter().for_each(|rejected| self.reject_step(rejected));
         let (at_ms, reports) = (self.ext.monitor.now_ms, &mut self.ext.monitor.replicas);
         reports.latest.0 += 1;
         let kept = reports.by_store.entry(report.store_id).or_default();
@@ -91,6 +93,16 @@ impl<E: Engine> Cluster<E> {
         let mut report = ReplicaReport::default();
         (report.store_id, report.lacks_space) = (store_id, is_full(self.stores.get(store_id)?));
         if self.sends_replica_reports(store_id) { Ok(()) } else { self.report_replicas(report) }
+    }
+
+    /// A store's latest report, unless that has expired.
+    pub(crate) fn replica_report(&self, store_id: u64) -> Option<&ReplicaReport> {
+        self.ext.monitor.replicas.of(store_id).next().map(|received| &received.report)
+    }
+
+    /// The regions that a store's recent reports name as diverged. One report alone may fall between two ticks.
+    pub(super) fn diverged_regions(&self, store_id: u64) -> BTreeSet<u64> {
+        self.ext.monitor.replicas.of(store_id).flat_map(|received| &received.report.diverged).copied().collect()
     }
 
     /// The mark of the latest report.
@@ -136,6 +148,7 @@ impl<E: Engine> Cluster<E> {
         let has_heartbeat = store.stats.as_ref().is_some_and(|stats| is_same_start(stats.incarnation, store));
         Some(match store {
             _ if store.is_tombstone() => "was removed",
+            _ if latest.is_some_and(|it| it.report.is_stopping) => "is shutting down",
             _ if !self.is_reporting(id) || since.is_some_and(is_overdue) => "does not report",
             _ if since.is_some() && !has_heartbeat => "has sent no heartbeat yet",
             _ if self.disk_condition(id) == DiskCondition::Hung => "has a hung disk",

@@ -9,7 +9,7 @@ use proto::healthpb::DiskCondition;
 use storage::Engine;
 
 use super::regions::regions_text;
-use crate::ext::health::Severity::{Notice, Warning};
+use crate::ext::health::Severity::{Critical, Notice, Warning};
 use crate::ext::health::{HealthProblem, Kind, Subject};
 use crate::ext::relief;
 use crate::state::error::counted;
@@ -19,6 +19,7 @@ use crate::state::{Cluster, RegionInfo, StoreInfo};
 
 /// The regions of a store that are inspected to tell whether its replicas can be rebuilt.
 pub(super) const SAMPLED_REGIONS: usize = 1_000;
+pub(super) const FREE_INODES: &str = "Delete small files from that disk; `df -i` shows its free inodes.";
 pub(super) const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
 
 impl<E: Engine> Cluster<E> {
@@ -90,7 +91,10 @@ impl<E: Engine> Cluster<E> {
                 false if self.cluster_format() < proto::format::WRITE_SESSIONS => {
                     "a resent raw write can be applied twice"
                 }
-                false => "a large etcd deletion can stall the schedulers",
+                false if self.cluster_format() < proto::format::ETCD_PIECES => {
+                    "a large etcd deletion can stall the schedulers"
+                }
+                false => "`can-stop` may count a member that is shutting down, and an outdated scheduler may vote",
             };
             problems.push(HealthProblem::new(
                 Kind::UpgradeIncomplete,
@@ -98,6 +102,15 @@ impl<E: Engine> Cluster<E> {
                 Subject::Cluster,
                 format!("The upgrade is incomplete: {features}."),
                 format!("Upgrade or remove {}.", outdated.join(", ")),
+            ));
+        } else if self.awaits_format_after_recovery() && !outdated.is_empty() {
+            problems.push(HealthProblem::new(
+                Kind::WriteIdsOff,
+                Warning,
+                Subject::Cluster,
+                "Write ids are off until every store has reported since the scheduler recovery, so a resent raw write \
+                 can be applied twice.",
+                format!("Start or remove {}.", outdated.join(", ")),
             ));
         }
         problems
@@ -283,9 +296,25 @@ impl<E: Engine> Cluster<E> {
         problems.extend(self.corruption_problem(view, store));
         let free = store.stats.as_ref().filter(|stats| stats.capacity > 0).map(|stats| stats.available);
         if let Some(free) = free.filter(|free| *free < SPARE_BYTES && view.health(id) == Health::Up) {
-            let cause = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);
-            let remedy = self.space_remedy(view, id);
+            let (shortage, remedy) = match self.replica_report(id).is_some_and(|report| report.lacks_inodes) {
+                true => ("a disk with few free inodes, or none".to_owned(), FREE_INODES.to_owned()),
+                false => (format!("{} MiB of free disk space", free >> 20), self.space_remedy(view, id)),
+            };
+            let cause = format!("Store {id} has {shortage}, and receives no new replicas.");
             problems.push(HealthProblem::new(Kind::LowDisk, Warning, Subject::Store(id), cause, remedy));
+        }
+        let diverged = Vec::from_iter(self.diverged_regions(id));
+        if !diverged.is_empty() {
+            let cause = format!(
+                "Store {id} has committed entries that the leader lacks in {}, so other stores have lost acknowledged \
+                 writes.",
+                regions_text(&diverged)
+            );
+            let remedy = format!(
+                "Stop it and keep a copy of its data directory, which has those writes. To continue without them: \
+                 tinykv-ctl store remove {id} --force"
+            );
+            problems.push(HealthProblem::new(Kind::ReplicaDiverged, Critical, Subject::Store(id), cause, remedy));
         }
         problems
     }

@@ -28,7 +28,7 @@ use crate::state::{Author, Cluster, Decision, Error, RegionInfo, Result};
 
 /// The most merges that run at a time. Requested merges may exceed it.
 const MAX_RUNNING: usize = 32;
-/// The limit for aligning the replicas.
+/// How long aligning the replicas may go without a move.
 const ALIGN_MS: u64 = 10 * 60 * 1000;
 /// The limit from the first dispatch of the merge on. Stores need seconds, unless they refuse.
 const MERGE_TIMEOUT_MS: u64 = 60_000;
@@ -284,8 +284,13 @@ impl<E: Engine> Cluster<E> {
         let (start, end) = &merge.range;
         let has_joined = self.regions.scan(start, end).take(2).any(|region| region.id() == merge.target_id);
         let source = self.regions.get(source_id);
+        let moved_ms = match self.operator(source_id) {
+            Some(operator) if operator.status == OperatorStatus::Running => now_ms,
+            Some(operator) if operator.status == OperatorStatus::Success => operator.ended_ms.max(merge.begun_ms),
+            _ => merge.begun_ms,
+        };
         let deadline_ms =
-            merge.dispatched.map_or(merge.begun_ms + ALIGN_MS, |dispatched| dispatched.first_ms + MERGE_TIMEOUT_MS);
+            merge.dispatched.map_or(moved_ms + ALIGN_MS, |dispatched| dispatched.first_ms + MERGE_TIMEOUT_MS);
         let (status, detail) = match (source, merge.dispatched) {
             _ if has_joined => (OperatorStatus::Success, ""),
             (Some(source), _) if (&source.meta.start_key, &source.meta.end_key) != (start, end) => {

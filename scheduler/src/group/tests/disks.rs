@@ -6,7 +6,7 @@ use rand::RngExt;
 use storage::WriteBatch;
 
 use super::clients::Clients;
-use super::world::World;
+use super::world::{World, seed_count};
 use crate::group::Position;
 use crate::group::settings::KEPT_ENTRIES;
 use crate::group::status::DiskFault;
@@ -113,10 +113,8 @@ fn a_leader_without_a_working_quorum_stays_and_ends_its_writes() {
 
 #[test]
 fn slow_disks_elect_within_ten_syncs_and_timestamps_do_not_wait_for_them() {
-    let seeds =
-        std::env::var("SCHEDULER_SEEDS").map_or(4, |count| count.parse::<std::num::NonZero<u64>>().unwrap().get());
     // Seed 36 used up a window of eight sync times.
-    for seed in (0..seeds).chain([36]) {
+    for seed in (0..seed_count(4)).chain([36]) {
         let mut world = group(seed, 3);
         let sync_ms = if seed < 2 { 700 } else { world.rng.random_range(700..3_000) };
         let slow: &[u64] = if seed % 4 == 3 { &[2] } else { &[1, 2, 3] };
@@ -156,6 +154,7 @@ fn the_log_is_compacted_and_snapshots_are_sent_while_writes_are_in_flight() {
     let mut world = group(1, 3);
     world.nodes.values_mut().for_each(|node| node.sync_ms = 1..=30);
     world.crash(3, u64::MAX / 2);
+    world.run_until("its silence", 3_000, |world| !world.member(1).unwrap().peers.is_heard(3));
     let (_, session) = world.answering().unwrap();
     for round in 0..40 {
         let count = if round < 17 { KEPT_ENTRIES / 8 } else { 1 };
@@ -176,10 +175,12 @@ fn a_member_with_entries_that_the_leader_has_lost_is_named_until_it_is_replaced(
     let mut world = group(1, 3);
     let backups = [1, 2].map(|id| (id, world.nodes[&id].engine.crash_image(0)));
     (0..3).for_each(|_| suffer(&mut world, &[], Fault::Full));
-    world.cut_off.insert(3);
+    world.cut_off.extend(1..=3);
+    world.run_for(100);
     for (id, backup) in backups {
         world.crash(id, 0);
         world.nodes.get_mut(&id).unwrap().engine = backup;
+        world.cut_off.remove(&id);
     }
     world.run_until("leader", 5_000, |world| leader(world).is_some());
     world.cut_off.clear();

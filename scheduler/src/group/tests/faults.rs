@@ -6,7 +6,7 @@ use rand::RngExt;
 use storage::engine::mem::MemFault;
 
 use super::clients::Clients;
-use super::world::World;
+use super::world::{World, seed_count};
 use crate::group::TICK_MS;
 
 /// Something goes wrong, or is healed.
@@ -118,8 +118,7 @@ fn nothing_is_given_out_twice_and_nothing_acknowledged_is_lost() {
 #[test]
 #[ignore = "slow: make test-all PARTS=placement"]
 fn the_same_holds_with_suspends_and_with_disks_and_links_of_any_speed() {
-    let seeds =
-        std::env::var("SCHEDULER_SEEDS").map_or(12, |count| count.parse::<std::num::NonZero<u64>>().unwrap().get());
+    let seeds = seed_count(12);
     let run = |seed: u64| {
         let mut world = World::with_members(seed, [1, 3, 3, 5][seed as usize % 4]);
         if seed % 3 == 1 {

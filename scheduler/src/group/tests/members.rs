@@ -101,7 +101,7 @@ fn a_full_disk_ends_the_session_and_the_next_one_begins_with_all_that_was_writte
 }
 
 /// Time passes, and a client asks any scheduler for something.
-fn ask_somebody(world: &Arc<Mutex<World>>, clients: &mut Clients) {
+pub fn ask_somebody(world: &Arc<Mutex<World>>, clients: &mut Clients) {
     let node = {
         let mut world = world.lock().unwrap();
         let (pause, count) = (world.rng.random_range(0..20), world.nodes.len());

@@ -68,7 +68,7 @@ fn an_image_whose_recipient_has_gone_is_freed() {
 }
 
 #[test]
-fn the_log_keeps_the_entries_after_an_image_until_its_recipient_has_had_time() {
+fn the_log_keeps_the_entries_after_an_image_until_its_recipient_has_them() {
     let mut world = awaiting_image();
     let write = |world: &mut World, count| {
         let session = world.session(1).unwrap();
@@ -77,7 +77,7 @@ fn the_log_keeps_the_entries_after_an_image_until_its_recipient_has_had_time() {
     };
     build(&mut world, |world| [1, 2 * KEPT_ENTRIES, 1].into_iter().for_each(|count| write(world, count)));
     world.run_until("catching up", 2_000, |world| world.member(2).unwrap().view().applied > 2 * KEPT_ENTRIES);
-    world.run_for(65_000);
+    world.run_for(100);
     write(&mut world, 1);
     assert!(world.member(1).unwrap().node.store().first_index().unwrap() > KEPT_ENTRIES);
 }

@@ -1,11 +1,14 @@
 //! All members of a group on one thread, in an order drawn from a seed.
 //!
+//! A node's key is its address. That equals its member id, until an operator moves or copies a directory.
+//!
 //! A write of the state machine lets the world go on until its outcome is known, so the code under test is that of the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use prost::Message as _;
 use proto::pdpb;
 use raft_core::eraftpb::{Message, MessageType};
 use rand::{RngExt, SeedableRng};
@@ -22,6 +25,11 @@ const WRITE_BOUND_MS: u64 = 40_000;
 
 pub fn options(new_cluster_id: Option<u64>) -> Options {
     Options { new_cluster_id, max_peer_count: 3, schedule: DEFAULT_SCHEDULE }
+}
+
+/// How many seeds a campaign runs.
+pub fn seed_count(default: u64) -> u64 {
+    std::env::var("SCHEDULER_SEEDS").map_or(default, |count| count.parse::<std::num::NonZero<u64>>().unwrap().get())
 }
 
 /// A scheduler's disk, and its process while it runs.
@@ -41,6 +49,12 @@ pub struct Node {
     pub sync_ms: RangeInclusive<u64>,
     /// No write finishes before that.
     pub hung_until: u64,
+    /// The bytes per second that reach it, if they are limited.
+    pub link_rate: Option<u64>,
+    /// Until when its link carries what was sent earlier: messages, and snapshots, which have a stream of their own.
+    link_busy_until: [u64; 2],
+    /// The addresses that its process has learned, by member.
+    routes: BTreeMap<u64, u64>,
 }
 
 enum Event {
@@ -48,7 +62,16 @@ enum Event {
         node: u64,
         start: u64,
     },
-    Deliver(Box<Message>),
+    Deliver {
+        from: u64,
+        to: u64,
+        message: Box<Message>,
+    },
+    /// The transport reports a snapshot's delivery to its sender.
+    SnapshotSent {
+        node: u64,
+        to_member: u64,
+    },
     Start(u64),
     /// A write finishes. It has either a result, because the engine shows it already, or is still to be made.
     Written {
@@ -75,11 +98,14 @@ pub struct World {
     pub latency_ms: u64,
     /// Whether a suspend stops a member's clock. The members hold no leases then.
     clocks_stop: bool,
+    /// The snapshots that were sent to each address.
+    pub snapshots: BTreeMap<u64, u64>,
 }
 
 pub fn record(member_id: u64) -> pdpb::Member {
     let url = vec![format!("http://scheduler-{member_id}:1")];
-    pdpb::Member { member_id, client_urls: url.clone(), peer_urls: url, ..Default::default() }
+    let binary_version = proto::format::versioned("0.1.0");
+    pdpb::Member { member_id, client_urls: url.clone(), peer_urls: url, binary_version, ..Default::default() }
 }
 
 impl World {
@@ -96,6 +122,7 @@ impl World {
             longest_delay_ms: 5,
             latency_ms: 0,
             clocks_stop: false,
+            snapshots: BTreeMap::new(),
         };
         let engine = MemEngine::new();
         let identity = found(&engine, options(Some(CLUSTER_ID)), record(1)).unwrap();
@@ -124,7 +151,7 @@ impl World {
         self.add_node(id, engine);
     }
 
-    fn add_node(&mut self, id: u64, engine: MemEngine) {
+    pub fn add_node(&mut self, id: u64, engine: MemEngine) {
         let rate = self.rng.random_range(980..=1020);
         self.nodes.insert(
             id,
@@ -138,6 +165,9 @@ impl World {
                 lost_ms: 0,
                 sync_ms: 0..=0,
                 hung_until: 0,
+                link_rate: None,
+                link_busy_until: [0; 2],
+                routes: BTreeMap::new(),
             },
         );
         self.start(id);
@@ -197,14 +227,11 @@ impl World {
 
     pub fn start(&mut self, id: u64) {
         let seed = self.rng.random();
-        let node = self.nodes.get_mut(&id).unwrap();
-        if node.member.is_some() {
-            return;
-        }
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.member.is_none()) else { return };
         let identity = crate::group::identity(&node.engine).unwrap().unwrap();
         let logger = Logger::root(Discard, o!());
         node.member = Some(Member::open(node.engine.clone(), identity, seed, logger).unwrap());
-        (node.start, node.stalled_until) = (node.start + 1, 0);
+        (node.start, node.stalled_until, node.routes) = (node.start + 1, 0, BTreeMap::new());
         let start = node.start;
         let drift = if self.clocks_stop { 100 } else { 10 };
         self.drive(id, |member| member.set_max_clock_drift(drift));
@@ -254,25 +281,61 @@ impl World {
                 self.after(sync_ms + retry_ms, event);
             }
         }
-        messages.into_iter().for_each(|message| self.send(message));
+        messages.into_iter().for_each(|message| self.send(id, message));
         self.check_leases();
         Some(result)
     }
 
-    fn send(&mut self, message: Message) {
-        let is_snapshot = message.msg_type() == MessageType::MsgSnapshot;
-        let is_cut = self.cut_off.contains(&message.from) || self.cut_off.contains(&message.to);
-        let (from, to) = (message.from, message.to);
-        let lost = is_cut || self.rng.random_range(0..100) < self.loss;
+    fn send(&mut self, from: u64, message: Message) {
+        let (is_snapshot, to_member) = (message.msg_type() == MessageType::MsgSnapshot, message.to);
+        let to = self.nodes[&from].routes.get(&to_member).copied().unwrap_or(to_member);
+        let lost = self.is_cut(from, to) || self.rng.random_range(0..100) < self.loss;
+        let mut transfer_ms = 0;
         if !lost {
+            transfer_ms = self.transfer_ms(to, &message);
             let twice = self.loss > 0 && self.rng.random_range(0..20) == 0;
             for _ in 0..1 + u8::from(twice) {
-                let delay = self.latency_ms + self.rng.random_range(0..=self.longest_delay_ms);
-                self.after(delay, Event::Deliver(Box::new(message.clone())));
+                let delay = transfer_ms + self.latency_ms + self.rng.random_range(0..=self.longest_delay_ms);
+                self.after(delay, Event::Deliver { from, to, message: Box::new(message.clone()) });
             }
         }
-        if is_snapshot && let Some(member) = self.nodes.get_mut(&from).and_then(|node| node.member.as_mut()) {
-            member.report_snapshot(to, !lost);
+        if is_snapshot {
+            *self.snapshots.entry(to).or_default() += 1;
+            if transfer_ms > 0 {
+                self.after(transfer_ms, Event::SnapshotSent { node: from, to_member });
+            } else if let Some(member) = self.nodes.get_mut(&from).and_then(|node| node.member.as_mut()) {
+                member.report_snapshot(to_member, !lost);
+            }
+        }
+    }
+
+    fn is_cut(&self, from: u64, to: u64) -> bool {
+        self.cut_off.contains(&from) || self.cut_off.contains(&to)
+    }
+
+    /// How long a message takes on a limited link, behind the earlier ones of its stream.
+    fn transfer_ms(&mut self, to: u64, message: &Message) -> u64 {
+        let Some(Node { link_rate: Some(rate), link_busy_until, .. }) = self.nodes.get_mut(&to) else { return 0 };
+        let busy_until = &mut link_busy_until[usize::from(message.snapshot.is_some())];
+        *busy_until = self.now_ms.max(*busy_until) + 1_000 * message.encoded_len() as u64 / *rate;
+        *busy_until - self.now_ms
+    }
+
+    /// As the transport does: asks the member at `to` whether `from` speaks for a member, and then learns the address.
+    fn admit_sender(&mut self, from: u64, to: u64, member_id: u64) -> bool {
+        let Some(Node { member: Some(member), routes, .. }) = self.nodes.get_mut(&to) else { return false };
+        let is_admitted = member.admit_sender(member_id, record(from).address().unwrap());
+        routes.extend(is_admitted.then_some((member_id, from)));
+        is_admitted
+    }
+
+    /// A process without a leader tells its address to all others.
+    fn announce(&mut self, from: u64) {
+        let Some(member) = self.member(from).filter(|member| member.view().leader_id == 0) else { return };
+        let member_id = member.node.raft.id();
+        let is_reached = |to: &u64| *to != from && !self.is_cut(from, *to) && !self.is_stalled(*to);
+        for to in Vec::from_iter(self.nodes.keys().copied().filter(is_reached)) {
+            self.admit_sender(from, to, member_id);
         }
     }
 
@@ -302,8 +365,8 @@ impl World {
         let ((at, _), event) = self.events.pop_first().expect("ticks follow ticks");
         self.now_ms = self.now_ms.max(at);
         let concerned = match &event {
-            Event::Tick { node, .. } | Event::Written { node, .. } => *node,
-            Event::Deliver(message) => message.to,
+            Event::Tick { node, .. } | Event::Written { node, .. } | Event::SnapshotSent { node, .. } => *node,
+            Event::Deliver { to, .. } => *to,
             Event::Start(node) => return self.start(*node),
         };
         let Some(node) = self.nodes.get(&concerned) else { return };
@@ -319,16 +382,25 @@ impl World {
                 self.drive(concerned, |member| {
                     drop(member.finish_write(result, &mut |message| messages.push(message)))
                 });
-                messages.into_iter().for_each(|message| self.send(message));
+                messages.into_iter().for_each(|message| self.send(concerned, message));
             }
             Event::Tick { start, .. } => {
                 let now_ms = self.local_ms(concerned);
                 self.drive(concerned, |member| member.tick(now_ms));
+                self.announce(concerned);
                 // By its own clock it is never early.
                 let interval = TICK_MS * 1000 / self.nodes[&concerned].rate + 1 + self.rng.random_range(0..5);
                 self.after(interval, Event::Tick { node: concerned, start });
             }
-            Event::Deliver(message) => drop(self.drive(concerned, |member| member.step(*message))),
+            Event::Deliver { from, to, message } => {
+                let is_addressee = node.member.as_ref().is_some_and(|member| member.node.raft.id() == message.to);
+                if is_addressee && self.admit_sender(from, to, message.from) {
+                    self.drive(to, |member| member.step(*message));
+                }
+            }
+            Event::SnapshotSent { node, to_member } => {
+                self.drive(node, |member| member.report_snapshot(to_member, true));
+            }
             Event::Start(_) => {}
         }
     }
@@ -350,7 +422,7 @@ impl World {
         self.now_ms - begin
     }
 
-    fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let node = |(id, node): (&u64, &Node)| match &node.member {
             Some(member) => format!("\n{} {:?}", member.node.status(), member.view().session),
             None => format!("\nn{id} is down"),

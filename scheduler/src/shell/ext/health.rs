@@ -138,7 +138,9 @@ impl<E: Engine> Node<E> {
     fn scheduler_problems(&self) -> Vec<HealthProblem> {
         self.replica.with_member(|group| {
             let members = group.view().members;
-            members.iter().flat_map(|(id, member)| schedulers::problems_of(member, &group.status_of(*id))).collect()
+            let problems_of =
+                |(id, member)| schedulers::problems_of(member, &group.status_of(id), group.is_lagging(id));
+            members.iter().map(|(id, member)| (*id, member)).flat_map(problems_of).collect()
         })
     }
 
@@ -198,10 +200,11 @@ pub(crate) async fn tick<E: Engine>(node: Arc<Node<E>>) {
     let mut stop = node.stop.clone();
     while tokio::time::timeout(Duration::from_millis(TICK_MS), stop.wait_for(|stopped| *stopped)).await.is_err() {
         let _not_leader = blocking(|| {
-            node.look_up(|cluster| {
+            let awaits_reports = node.look_up(|cluster| {
                 cluster.tick_health();
-                Ok(())
-            })
+                Ok(cluster.has_operator_awaiting_reports())
+            })?;
+            if awaits_reports { node.with_cluster(|cluster| Ok(node.reconsider(cluster))) } else { Ok(()) }
         });
     }
 }

@@ -64,6 +64,10 @@ impl Service<http::Request<Body>> for RequestQuotas {
         let begin = move |length: usize| {
             let mut reserved = reserved.lock();
             *reserved = None;
+            // A connection gets at most half of the quota.
+            if length > CLIENT_BYTES / 2 {
+                return Err(Status::out_of_range(format!("the request is too large: it has {length} bytes")));
+            }
             if length > SMALL {
                 *reserved = Some(quota.reserve(client, length).ok_or_else(|| Status::resource_exhausted(EXHAUSTED))?);
             }

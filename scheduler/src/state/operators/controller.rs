@@ -2,9 +2,10 @@
 //!
 //! Owner: [`Cluster`]. Invariants: a region has at most one running operator, which is written before it starts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use proto::healthpb::RejectedChange;
 use proto::metapb::StoreState;
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
@@ -17,6 +18,8 @@ use crate::state::{Cluster, Decision, Error, RegionInfo, Result, StoreInfo};
 
 /// How many operators that have ended are remembered.
 const MAX_HISTORY: usize = 256;
+/// How much is kept of a leader's reason for a rejection.
+const MAX_REASON_CHARS: usize = 500;
 
 /// The operators of all regions.
 #[derive(Debug, Default)]
@@ -26,6 +29,10 @@ pub(crate) struct Operators {
     ended: VecDeque<(u64, Operator)>,
     /// Whether an operator or a merge has ended since the last scheduling round.
     pub(in crate::state) is_round_due: bool,
+    /// Whether a setting or a store's record has changed since the running operators were judged.
+    pub(in crate::state) have_premises_changed: bool,
+    /// The regions whose leader may still be retrying a conf change of a cancelled operator.
+    pub(super) withdrawn: BTreeSet<u64>,
 }
 
 impl Operators {
@@ -59,8 +66,16 @@ impl Operators {
         self.is_round_due = true;
     }
 
+    pub(crate) fn note_changed_premises(&mut self) {
+        self.have_premises_changed = true;
+    }
+
     pub(crate) fn end(&mut self, region_id: u64, status: OperatorStatus, now_ms: u64) {
         let Some(operator) = self.running.remove(&region_id) else { return };
+        let changes_peers = operator.kind.added_store().or(operator.kind.removed_store()).is_some();
+        if changes_peers && matches!(status, OperatorStatus::Cancel | OperatorStatus::Timeout) {
+            self.withdrawn.insert(region_id);
+        }
         self.is_round_due = true;
         self.ended.push_back((region_id, Operator { status, ended_ms: now_ms, ..operator }));
         if self.ended.len() > MAX_HISTORY {
@@ -84,7 +99,7 @@ impl<E: Engine> Cluster<E> {
 
     /// Rejects the removal of a peer unless most remaining voters are connected. The removal itself could commit, but
     /// nothing after it.
-    fn check_quorum_after_removal(&self, region_id: u64, kind: OperatorKind) -> Result<()> {
+    pub(in crate::state) fn check_quorum_after_removal(&self, region_id: u64, kind: OperatorKind) -> Result<()> {
         let OperatorKind::RemovePeer { store_id } = kind else { return Ok(()) };
         let Some(region) = self.regions().get(region_id) else { return Ok(()) };
         let remaining = || region.voters().map(|peer| peer.store_id).filter(|store| *store != store_id);
@@ -134,6 +149,9 @@ impl<E: Engine> Cluster<E> {
             is_resumed: false,
             offered_in: None,
             last_step: None,
+            begun_at_contact: self.stores.last_contact(),
+            progress: None,
+            rejected_in: None,
         };
         let impossible = self.regions().get(region_id).map(|region| self.checked_step(&operator, region));
         if let Some(Step::Impossible(reason)) = impossible {
@@ -147,6 +165,10 @@ impl<E: Engine> Cluster<E> {
 
     /// An operator's next step, unless an extension forbids it.
     pub(super) fn checked_step(&self, operator: &Operator, region: &RegionInfo) -> Step {
+        // The leader retries, so it may have made the change since.
+        if operator.rejected_in == Some(region.epoch().conf_ver) {
+            return Step::Impossible("the leader has rejected it");
+        }
         if self.removes_needed_voter(operator, region) {
             return Step::Impossible("the peer is no longer surplus");
         }
@@ -166,6 +188,33 @@ impl<E: Engine> Cluster<E> {
         };
         let staying = || region.voters().filter(|peer| stays(peer.store_id));
         staying().any(|peer| peer.store_id == store_id) && staying().count() <= self.config().max_peer_count as usize
+    }
+
+    /// Makes the operator end whose current step a leader has rejected. Its reason becomes the leader's.
+    ///
+    /// The scheduler's own copies end as stalls instead. Those are remembered, so the next attempt has another target
+    /// or another leader, and is not rejected again.
+    pub(crate) fn reject_step(&mut self, rejected: &RejectedChange) {
+        let is_current =
+            self.regions.get(rejected.region_id).is_some_and(|it| it.epoch().conf_ver == rejected.conf_ver);
+        if let Some(operator) = self.operators.running.get_mut(&rejected.region_id).filter(|_| is_current)
+            && let Some(Step::Change(changes)) = &operator.last_step
+            && changes.iter().filter_map(|change| Some(change.peer?.id)).eq(rejected.peer_ids.iter().copied())
+            && !(self.schedule.repair && operator.author != Author::People && operator.kind.added_store().is_some())
+        {
+            operator.why = rejected.reason.chars().take(MAX_REASON_CHARS).collect();
+            operator.rejected_in = Some(rejected.conf_ver);
+        }
+    }
+
+    /// Whether an operator depends on the stores' health reports, and should not wait for their next heartbeats.
+    #[cfg(feature = "shell")]
+    pub(crate) fn has_operator_awaiting_reports(&self) -> bool {
+        self.operators.running().any(|(_, operator)| {
+            let is_removal =
+                operator.author == Author::Repair && matches!(operator.kind, OperatorKind::RemovePeer { .. });
+            operator.rejected_in.is_some() || (is_removal && operator.last_step == Some(Step::Wait))
+        })
     }
 
     /// Ends a region's operator with this status.

@@ -6,6 +6,7 @@
 //! Owner: [`Cluster`]. Invariant: a response carries at most one step.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResponse, SplitRegion, TransferLeader};
@@ -16,7 +17,7 @@ use crate::ext::hooks;
 use crate::state::placement::space::is_full;
 use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
 
-/// An operator's timeout, unless its snapshot is still advancing.
+/// How long an operator may go without a conf change or an advancing snapshot.
 const TIMEOUT_MS: u64 = 10 * 60 * 1000;
 /// A split finishes quickly or never, and blocks other operators meanwhile.
 const SPLIT_TIMEOUT_MS: u64 = 30_000;
@@ -30,14 +31,14 @@ impl<E: Engine> Cluster<E> {
             return response;
         }
         let region_id = response.region_id;
-        let Some(operator) = self.operators.running.get(&region_id) else { return response };
-        let timeout_ms = if operator.kind == OperatorKind::Split { SPLIT_TIMEOUT_MS } else { TIMEOUT_MS };
-        let target = operator.kind.added_store().and_then(|store_id| self.stores.get(store_id).ok());
-        let (is_advancing, new_leader) = (target.is_some_and(StoreInfo::is_receiving_snapshot), operator.transfer.0);
-        if operator.begun_ms.saturating_add(timeout_ms) <= now_ms && !is_advancing {
-            self.end_operator(region_id, OperatorStatus::Timeout, now_ms);
-            return response;
+        if self.operators.have_premises_changed {
+            self.cancel_obsolete_operators(now_ms);
         }
+        self.operators.withdrawn.remove(&region_id);
+        if self.has_timed_out(region_id, now_ms) {
+            self.end_operator(region_id, OperatorStatus::Timeout, now_ms);
+        }
+        let Some(new_leader) = self.operators.running.get(&region_id).map(|it| it.transfer.0) else { return response };
         let Some(step) = self.next_step(region_id, now_ms) else { return response };
         self.operators.running.entry(region_id).and_modify(|operator| operator.last_step = Some(step.clone()));
         match step {
@@ -60,6 +61,21 @@ impl<E: Engine> Cluster<E> {
         response
     }
 
+    /// Records the progress of a region's operator, and returns whether it has made none for too long.
+    fn has_timed_out(&mut self, region_id: u64, now_ms: u64) -> bool {
+        let Some(operator) = self.operators.running.get_mut(&region_id) else { return false };
+        let conf_ver = self.regions.get(region_id).map_or(0, |region| region.epoch().conf_ver);
+        let target = operator.kind.added_store().and_then(|store_id| self.stores.get(store_id).ok());
+        // A new scheduler leader does not know when a resumed operator last made progress.
+        let first_ms = if operator.is_resumed { now_ms } else { operator.begun_ms };
+        let progress = operator.progress.get_or_insert((conf_ver, first_ms));
+        if progress.0 != conf_ver || target.is_some_and(StoreInfo::is_receiving_snapshot) {
+            *progress = (conf_ver, now_ms);
+        }
+        let timeout_ms = if operator.kind == OperatorKind::Split { SPLIT_TIMEOUT_MS } else { TIMEOUT_MS };
+        progress.1.saturating_add(timeout_ms) <= now_ms
+    }
+
     /// A response for a region's leader that need not wait for its heartbeat, and the leader's store.
     pub fn dispatch_now(&mut self, region_id: u64, now_ms: u64) -> Option<(u64, RegionHeartbeatResponse)> {
         let region = self.regions().get(region_id)?;
@@ -70,15 +86,17 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Responses for a store's leaders whose step has changed since it was sent. A timeout can change a step, and idle
-    /// regions send heartbeats rarely.
+    /// regions send heartbeats rarely. A response without a step withdraws that of a cancelled operator.
     pub fn dispatch_changed(&mut self, store_id: u64, now_ms: u64) -> Vec<RegionHeartbeatResponse> {
+        self.operators.withdrawn.retain(|region_id| self.regions.get(*region_id).is_some());
         let is_led_there = |region_id: &u64| {
             let leader = self.regions().get(*region_id).and_then(|region| region.leader);
             leader.is_some_and(|leader| leader.store_id == store_id)
         };
-        let regions: Vec<u64> = self.operators.running.keys().copied().filter(is_led_there).collect();
+        let regions = self.operators.running.keys().chain(&self.operators.withdrawn);
+        let regions: BTreeSet<u64> = regions.copied().filter(is_led_there).collect();
         let mut if_changed = |region_id: u64| {
-            let last_step = self.operators.running.get(&region_id)?.last_step.clone();
+            let last_step = self.operators.running.get(&region_id).and_then(|operator| operator.last_step.clone());
             let (_, response) = self.dispatch_now(region_id, now_ms)?;
             let operator = self.operators.running.get(&region_id);
             // An extension may have put a split in place of the operator's step.
@@ -100,6 +118,9 @@ impl<E: Engine> Cluster<E> {
         let region = self.regions.get(region_id)?;
         let operator = self.operators.running.get(&region_id)?;
         let step = self.checked_step(operator, &self.with_pending_peers(region, StoreInfo::is_disconnected));
+        if matches!(step, Step::Transfer(_) | Step::Change(_)) && self.awaits_other_voters(region, operator) {
+            return Some(Step::Wait);
+        }
         if !matches!(step, Step::Transfer(_)) {
             return Some(step);
         }

@@ -197,6 +197,12 @@ pub struct Operator {
     pub(super) offered_in: Option<u64>,
     /// The step that was dispatched last.
     pub(crate) last_step: Option<Step>,
+    /// The number of the stores' last contact when it started; 0 if it was resumed.
+    pub(crate) begun_at_contact: u64,
+    /// The region's `conf_ver` and the time when it last made progress; `None` until it is dispatched.
+    pub(super) progress: Option<(u64, u64)>,
+    /// The `conf_ver` in which the leader has rejected its step.
+    pub(super) rejected_in: Option<u64>,
 }
 
 /// An operator's next step.

@@ -75,5 +75,8 @@ fn from_record(record: OperatorRecord) -> Option<Operator> {
         is_resumed: true,
         offered_in: None,
         last_step: None,
+        begun_at_contact: 0,
+        progress: None,
+        rejected_in: None,
     })
 }

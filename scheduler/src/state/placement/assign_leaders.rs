@@ -28,7 +28,14 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 
 fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decision> {
     // A full leader rejects writes and cannot generate snapshots, so the region's operator might never end.
-    let is_transferring = matches!(view.operator_of(region), Some(OperatorKind::TransferLeader { .. }));
+    let is_transferring = match view.operator_of(region) {
+        Some(OperatorKind::TransferLeader { .. }) => true,
+        // Its new peer votes, so the transfer is its next step. If it ended now, repair might remove another peer.
+        Some(OperatorKind::MovePeer { from: leaving, to }) => {
+            leaving == from.id && region.voters().any(|peer| peer.store_id == to)
+        }
+        _ => false,
+    };
     let replaces_operator = from.is_full && !is_transferring && !view.lacks_quorum(region);
     if view.is_busy(region) && !replaces_operator {
         return None;
@@ -41,7 +48,14 @@ fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decis
             store.leaders,
         )
     };
-    let to = voters(view, region).filter(|store| store.can_take_leaders()).min_by_key(rank)?;
+    // A store that is nearly full is better than one that rejects writes.
+    let ends_outage = |store: &Store<'_>| {
+        let may_lead =
+            store.is_responsive && store.is_balanced && store.veto.is_none_or(|it| it.transfer_error.is_none());
+        from.missing > 0 && store.missing == 0 && may_lead
+    };
+    let to = voters(view, region).filter(|store| store.can_take_leaders()).min_by_key(rank);
+    let to = to.or_else(|| voters(view, region).filter(|store| ends_outage(store)).min_by_key(rank))?;
     decision(region, to, format!("store {} {}", from.id, from.leadership_text()))
 }
 

@@ -1,11 +1,12 @@
 //! Automatic scheduling. A *round* inspects the cluster and starts operators; one runs after each store heartbeat and
-//! each finished operator. So a scheduler that no store reaches decides nothing.
+//! each finished operator. A timer runs one too while an operator waits for health reports.
 //!
 //! | File | Purpose |
 //! |---|---|
 //! | `view.rs` | the input of all decisions |
 //! | `veto.rs`, `space.rs` | reasons to avoid a store that is up |
 //! | `repair.rs` | keeps the configured number of replicas on live stores |
+//! | `premises.rs` | cancels the operators whose reason has gone |
 //! | `balance_regions.rs` | evens out the stores' data (project 3C) |
 //! | `assign_leaders.rs` | evicts or grants a store's leaders |
 //! | `balance_load.rs` | spreads hot regions |
@@ -24,6 +25,7 @@ pub(crate) mod balance_load;
 pub(crate) mod balance_regions;
 pub(crate) mod labels;
 pub(crate) mod location;
+pub(crate) mod premises;
 pub(crate) mod repair;
 pub(crate) mod settings;
 pub(crate) mod space;
@@ -32,12 +34,11 @@ mod tests;
 pub(crate) mod veto;
 pub(crate) mod view;
 
-use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
 use super::cluster::Cluster;
 use super::error::Result;
-use super::operators::{Author, Operator, OperatorKind};
+use super::operators::{Author, OperatorKind};
 use super::region::{RegionInfo, ReplicaState};
 use super::stores::StoreInfo;
 use crate::ext::hooks;
@@ -143,28 +144,6 @@ impl<E: Engine> Cluster<E> {
         self.cursors = Cursors { repair, balance };
         hooks::after_round(self, &decisions, &finished);
         decisions
-    }
-
-    /// Cancels operators whose region or target store is gone, and those that delay a repair. An operator
-    /// from before the loss of a majority could otherwise remove the last replica.
-    fn cancel_obsolete_operators(&mut self, now_ms: u64) {
-        let view = self.view();
-        let is_obsolete = |region_id: u64, operator: &Operator| {
-            let Some(region) = self.regions.get(region_id) else { return true };
-            let needed = match operator.kind {
-                OperatorKind::TransferLeader { store_id } => Some(store_id),
-                kind => kind.added_store(),
-            };
-            let repair = hooks::before_repair(&view, region).filter(|_| self.schedule.repair);
-            let blocks_repair = repair.is_some_and(|(kind, _)| kind != operator.kind)
-                || (self.schedule.repair && repair::is_delayed_by(&view, region, operator));
-            blocks_repair || needed.is_some_and(|store_id| !view.may_hold(store_id))
-        };
-        let running = self.operators.running().filter(|(region_id, operator)| is_obsolete(*region_id, operator));
-        let obsolete: Vec<u64> = running.map(|(region_id, _)| region_id).collect();
-        for region_id in obsolete {
-            self.end_operator(region_id, OperatorStatus::Cancel, now_ms);
-        }
     }
 }
 

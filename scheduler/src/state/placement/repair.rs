@@ -168,13 +168,24 @@ fn place(
     }
 }
 
-/// The peer of the highest rank is removed first. The criteria, in order: its store's health, being pending, proximity,
+/// Ranks a voter by its store: whether the others keep a working majority without it, its health, and whether it is
+/// silent. Missing health reports show a crash long before its health changes.
+pub(super) type Dispensability = (bool, Health, bool);
+
+pub(super) fn dispensability(view: &View<'_>, region: &RegionInfo, store_id: u64) -> Dispensability {
+    let works = |store: &&Store<'_>| store.is_reporting && store.veto.is_none_or(|it| it.fitness < Fitness::Doubtful);
+    let others = || region.voters().filter(|peer| peer.store_id != store_id);
+    let working = others().filter_map(|peer| view.store(peer.store_id)).filter(works).count();
+    (2 * working > others().count(), view.health(store_id), view.store(store_id).is_none_or(|it| !it.is_reporting))
+}
+
+/// The peer of the highest rank is removed first. The criteria, in order: its dispensability, being pending, proximity,
 /// not being the leader, its store's weight.
-fn removal_rank(view: &View<'_>, region: &RegionInfo, peer: &Peer) -> (Health, bool, Proximity, bool, u64) {
+fn removal_rank(view: &View<'_>, region: &RegionInfo, peer: &Peer) -> (Dispensability, bool, Proximity, bool, u64) {
     let store = view.store(peer.store_id);
     let near = store.map_or_else(Proximity::default, |store| view.proximity(region, store, None));
     let weight = store.map_or(0, |store| store.weight);
-    (view.health(peer.store_id), lags(region, peer), near, !leads(region, peer), weight)
+    (dispensability(view, region, peer.store_id), lags(region, peer), near, !leads(region, peer), weight)
 }
 
 /// A store's state, as the end of a sentence.

@@ -73,6 +73,7 @@ impl<E: Engine> Cluster<E> {
         put_message(&mut batch, Bytes::from_static(SCHEDULE), &schedule);
         self.records.commit(batch, Durability::Sync)?;
         self.schedule = schedule;
+        self.operators.note_changed_premises();
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
 use storage::Engine;
 
 use super::view::{Store, View, weight};
+use crate::ext::hooks;
 use crate::state::{Cluster, RegionInfo, StoreInfo};
 
 /// The free space that a store must keep after it has received a replica.
@@ -38,9 +39,20 @@ impl<E: Engine> Cluster<E> {
         let mebibytes: u64 = added.filter_map(|(region_id, _)| self.regions.get(region_id)).map(weight).sum();
         store.stats.as_ref().map_or(0, |stats| stats.available.saturating_sub(mebibytes << 20))
     }
+
+    /// The bytes that a store must free before it takes writes again. A heartbeat shows only that there are some.
+    pub(super) fn missing_on(&self, store: &StoreInfo) -> u64 {
+        let has_none = store.stats.as_ref().is_some_and(|stats| stats.capacity > 0 && stats.available == 0);
+        hooks::missing_bytes(self, store.meta.id).unwrap_or(if has_none { FULL_BELOW_BYTES } else { 0 })
+    }
 }
 
 impl Store<'_> {
+    /// The size of its replicas.
+    pub(crate) fn data_mib(&self) -> u64 {
+        self.weight.saturating_sub(self.padding)
+    }
+
     pub(super) fn has_space_for(&self, region: &RegionInfo) -> bool {
         self.available >= SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20)
     }
@@ -48,7 +60,7 @@ impl Store<'_> {
     /// How much data this store and another one hold, for display.
     pub(crate) fn compare_data(&self, other: &Store<'_>) -> String {
         let describe = |store: &Store<'_>| {
-            let data = format!("store {} holds {} MiB", store.id, store.weight.saturating_sub(store.padding));
+            let data = format!("store {} holds {} MiB", store.id, store.data_mib());
             if self.padding == other.padding { data } else { format!("{data} of {} GiB", store.capacity >> 30) }
         };
         format!("{}, {}", describe(self), describe(other))

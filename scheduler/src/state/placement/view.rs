@@ -53,8 +53,12 @@ impl Health {
 pub(crate) struct Store<'a> {
     pub(crate) id: u64,
     pub(crate) health: Health,
+    /// It is heard from, which is known sooner than its health.
+    pub(super) is_reporting: bool,
     /// Its free bytes.
-    pub(super) available: u64,
+    pub(crate) available: u64,
+    /// The bytes that it must free before it takes writes again; 0 if it takes them.
+    pub(crate) missing: u64,
     /// The bytes of its disk that it may use; 0 if unknown.
     pub(crate) capacity: u64,
     /// Weight of its replicas, see [`weight`], plus `padding`.
@@ -70,6 +74,8 @@ pub(crate) struct Store<'a> {
     /// The administrator has set no leadership policy.
     pub(super) is_balanced: bool,
     pub(crate) is_full: bool,
+    /// The regions in which its replica is corrupted.
+    pub(super) corrupted: &'a [u64],
     pub(crate) veto: Option<&'static Veto>,
     /// The same, if the store is evicted for no other reason.
     pub(crate) leader_veto: Option<&'static Veto>,
@@ -153,7 +159,9 @@ impl<E: Engine> Cluster<E> {
             let seen = Store {
                 id,
                 health: Health::of(store, max_down_ms),
+                is_reporting: hooks::is_reporting(self, id),
                 available: self.available_on(store),
+                missing: self.missing_on(store),
                 capacity: capacity(store),
                 weight: load.weight(),
                 padding: 0,
@@ -165,6 +173,7 @@ impl<E: Engine> Cluster<E> {
                     store.meta.leadership()
                 },
                 is_full: is_full(store),
+                corrupted: store.corrupted_regions(),
                 leader_veto,
                 veto,
                 is_balanced: store.meta.leadership() == Leadership::Balanced,

@@ -31,6 +31,7 @@ const GROWING: &[&str] = &[
     ".healthpb.CheckReadyRequest",
     ".healthpb.RedundancyResponse",
     ".healthpb.RegionIds",
+    ".healthpb.RejectedChange",
     ".healthpb.ReplicaReport",
     ".healthpb.ReportReplicasRequest",
 ];

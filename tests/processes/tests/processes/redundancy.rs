@@ -61,3 +61,20 @@ async fn no_second_scheduler_can_stop_until_the_first_is_back() {
     cluster.start_scheduler_number(follower).await;
     run(&cluster, &["scheduler", "member", "can-stop", "--wait", "1m"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_store_counts_as_stopped_while_it_still_transfers_its_leaders() {
+    let mut cluster = Cluster::start_with_proxies(Options::default().stable_leaders()).await;
+    run(&cluster, &["store", "can-stop", "--wait", "1m"]);
+    let stopping = cluster.number_of(&cluster.locate(b"").await.address);
+    let other = id_and_regions(&cluster, (stopping + 1) % 3).await.0.to_string();
+    // Its transfers cannot finish, so it keeps running and reporting for two seconds.
+    let proxies = (0..3).map(|store| cluster.proxy(Member::Store(store)));
+    proxies.for_each(|proxy| proxy.slow_down(u32::MAX, Duration::from_millis(600)));
+    let pid = cluster.store_pid(stopping).expect("it runs").to_string();
+    assert!(std::process::Command::new("kill").args(["-TERM", &pid]).status().expect("run kill").success());
+    let reason = refusal(&cluster, &["store", "can-stop", &other]);
+    assert!(reason.contains("is shutting down"), "{reason}");
+    assert!(cluster.wait_store_end(stopping).await.success());
+}

@@ -4,6 +4,8 @@ use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use client::CallError;
+use proto::kvrpcpb::SplitRegionRequest;
 use test_cluster::ctl::{ctl, run, run_json};
 use test_cluster::limits::strict_bound;
 use test_cluster::wait::wait_until;
@@ -109,6 +111,18 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
     let left = client.scan_keys(key(0)..key(300), 1_000).await.expect("scan");
     assert_eq!(left.len(), 100);
     cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_split_takes_as_many_keys_as_client_go_sends_and_more_are_refused_for_good() {
+    let cluster = Cluster::start_with(Options::default().stores(1)).await;
+    let client = cluster.client().await;
+    let request =
+        |count| SplitRegionRequest { split_keys: (0..count).map(|it| key(it).into()).collect(), ..Default::default() };
+    let refused = client.split_region(b"", &request(7_000)).await;
+    assert!(matches!(&refused, Err(CallError::Refused(reason)) if reason.contains("6144")), "{refused:?}");
+    assert_eq!(client.split_region(b"", &request(2_048)).await.expect("split").len(), 2_049);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,30 +14,47 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
+use crate::ext::etcd::Refusal;
 use crate::shell::quota::{Client, Quota, Reservation};
+use crate::state::Error;
 
 /// Responses up to this size need no quota, and are never rejected.
 const SMALL: usize = 64 << 10;
 
 /// The quota that all responses share.
-pub(super) struct AnswerMemory(Quota);
+pub(super) struct AnswerMemory {
+    quota: Quota,
+    /// What a connection gets while no other holds anything.
+    most: usize,
+}
 
 impl AnswerMemory {
     /// If one connection holds its half, another can still read all keys.
     pub(super) fn new(key_quota: usize) -> Self {
-        Self(Quota::new(4 * key_quota.max(crate::ext::etcd::MAX_BYTES)))
+        let most = 2 * key_quota.max(crate::ext::etcd::MAX_BYTES);
+        Self { quota: Quota::new(2 * most), most }
     }
 
     /// How large an answer may be now.
     pub(super) fn largest(&self, client: Client) -> usize {
-        self.0.available(client).max(SMALL)
+        self.quota.available(client).max(SMALL)
+    }
+
+    /// Makes the error final if the response has exceeded a `room` that is as large as it gets.
+    pub(super) fn finalize(&self, error: Error, room: usize) -> Error {
+        match error {
+            Error::Etcd(Refusal::TooManyAnswers) if room >= self.most => {
+                Error::invalid(format!("the response would exceed {} MiB; request fewer keys", self.most >> 20))
+            }
+            error => error,
+        }
     }
 
     /// Room for an answer that was no larger than that.
     /// A serializable read may be built at the same time, and then the two share what is left.
     pub(super) fn take(&self, client: Client, bytes: usize) -> Option<Taken> {
-        let bytes = Some(bytes.min(self.0.available(client))).filter(|bytes| *bytes > SMALL)?;
-        self.0.reserve(client, bytes).map(|reservation| Taken { _reservation: Arc::new(reservation) })
+        let bytes = Some(bytes.min(self.quota.available(client))).filter(|bytes| *bytes > SMALL)?;
+        self.quota.reserve(client, bytes).map(|reservation| Taken { _reservation: Arc::new(reservation) })
     }
 }
 

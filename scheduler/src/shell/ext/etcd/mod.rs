@@ -200,8 +200,9 @@ impl<E: Engine> Node<E> {
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<A>,
     ) -> std::result::Result<Response<A>, Status> {
         let (answer, taken) = self.with_etcd(|etcd, now_ms| {
-            etcd.limit_answers(self.etcd.answers.largest(client));
-            let answer = call(etcd, now_ms)?;
+            let room = self.etcd.answers.largest(client);
+            etcd.limit_answers(room);
+            let answer = call(etcd, now_ms).map_err(|error| self.etcd.answers.finalize(error, room))?;
             let taken = self.etcd.answers.take(client, answer.encoded_len());
             Ok((answer, taken))
         })?;
@@ -216,9 +217,13 @@ impl<E: Engine> Node<E> {
     ) -> std::result::Result<Response<A>, Status> {
         // The first read, and the first after a compaction, load the whole history.
         let outcome = blocking(|| {
+            if let Some(outdated) = self.replica.with_member(|member| member.outdated_error()) {
+                return Err(outdated.into());
+            }
             let mut local = self.etcd.local.lock().unwrap_or_else(PoisonError::into_inner);
             local.catch_up(&self.replica.engine.snapshot())?;
-            let answer = read(&mut local, self.etcd.answers.largest(client))?;
+            let room = self.etcd.answers.largest(client);
+            let answer = read(&mut local, room).map_err(|error| self.etcd.answers.finalize(error, room))?;
             let taken = self.etcd.answers.take(client, answer.encoded_len());
             Ok(self.respond(answer, taken))
         });
