@@ -63,6 +63,8 @@ pub(crate) fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(),
     Ok(())
 }
 
+pub(crate) fn on_shutdown(_: &mut Simulation, _: u64) {}
+
 pub(crate) fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
     false
 }

@@ -43,7 +43,7 @@ pub(crate) fn on_setup(sim: &mut Simulation, stores: &[u64], plan: &mut FaultPla
     }
     sim.plan_admin_errors(stores, plan);
     if auto_schedule {
-        sim.scheduler.run_by_itself(sim.ext.placement.has_zones);
+        sim.start_auto_schedule();
     }
     if majority_loss {
         // A leader that may keep only a few entries for a lost member would compact its log for ever.
@@ -58,7 +58,7 @@ pub(crate) fn on_setup(sim: &mut Simulation, stores: &[u64], plan: &mut FaultPla
 
 /// Starts another administrator instead of the usual one. Returns whether it did.
 pub(crate) fn replace_admin(sim: &mut Simulation) -> bool {
-    if sim.settings.ext.combined {
+    if sim.settings.ext.combined || sim.settings.ext.auto_schedule {
         sim.push(VirtualTime::ZERO, ExtEvent::Workloads);
     }
     sim.settings.ext.combined
@@ -153,6 +153,11 @@ pub(crate) fn after_event(sim: &mut Simulation) {
 /// Carries out an administrator error of the fault plan.
 pub(crate) fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(), Broken> {
     sim.on_mistake(error)
+}
+
+/// A store has begun a graceful shutdown.
+pub(crate) fn on_shutdown(sim: &mut Simulation, store: u64) {
+    sim.stores.entry(store).and_modify(|store| store.ext.stopping = Some(store.incarnation));
 }
 
 /// Whether a link to the scheduler or to the clients is cut. Links between stores belong to the network.

@@ -13,7 +13,7 @@
 //! | `region_model` | the effect of each admin command, for S-EPOCH-APPLY | all seeds, and the crash points |
 //! | `merges` | region merges | `--merges` |
 //! | [`transactions`] | transactional clients, GC, flashback, change feeds | `--transactions` |
-//! | `auto_schedule` | automatic placement | `--auto-schedule` |
+//! | `auto_schedule` | automatic placement, changing settings, disks that fill together | `--auto-schedule` |
 //! | `partitions` | cut links to the scheduler and to clients | the two campaigns above |
 //! | `majority_loss` | the permanent loss of most stores | `--majority-loss` |
 //! | `damage`, `unreadable` | corrupted files and pairs, and their repair | `--all` |
@@ -105,6 +105,8 @@ pub(crate) struct StoreState {
     watch: Option<crash_points::Watch>,
     /// The free space of its disk, while that is scarce.
     free_bytes: Option<u64>,
+    /// The last incarnation that has begun to shut down.
+    stopping: Option<u64>,
     damage: Option<damage::Damage>,
     kept: damage::Kept,
     originals: unreadable::Originals,

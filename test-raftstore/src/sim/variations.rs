@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::finish::RunPhase;
+use super::hooks;
 use super::settings::Settings;
 use super::store::SimStore;
 use crate::rng::SeededRng;
@@ -94,10 +95,12 @@ impl Simulation {
         let stops = self.variations.stopping.as_mut();
         let patience = stops.and_then(|rng| rng.chance(150).then(|| rng.within(1_000..=1_000_000)));
         let Some(patience) = patience else { return };
+        router.announce_shutdown();
         for region in router.region_ids() {
             let handed_over = running.handed_over.clone();
             router.hand_over(region, Box::new(move || handed_over.add(region)));
         }
+        hooks::on_shutdown(self, store);
         self.note("stopping", store, 0, Vec::new());
         self.push_in(patience, Event::Die { store, incarnation });
     }

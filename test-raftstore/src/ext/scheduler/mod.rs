@@ -35,6 +35,8 @@ pub(crate) struct State {
     resets: u64,
     /// The highest GC safe point that API V1 and each keyspace have had.
     highest_safe_points: BTreeMap<Option<u32>, u64>,
+    /// The free bytes of the stores that have few.
+    pub(crate) scarce_space: BTreeMap<u64, u64>,
 }
 
 impl State {
@@ -47,6 +49,7 @@ impl State {
             is_lost: false,
             resets: 0,
             highest_safe_points: BTreeMap::new(),
+            scarce_space: BTreeMap::new(),
         }
     }
 

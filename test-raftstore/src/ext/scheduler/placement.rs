@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::metapb::StoreLabel;
 use proto::operatorpb::Schedule;
 use proto::pdpb::OperatorStatus;
-use scheduler::state::{DEFAULT_SCHEDULE, OperatorKind};
+use scheduler::state::{Author, DEFAULT_SCHEDULE, OperatorKind, StoreInfo};
 
 use crate::ext::auto_schedule::Placement;
 use crate::sim::SimScheduler;
@@ -25,6 +25,20 @@ impl SimScheduler {
         state.cluster.put_schedule(schedule).expect("invariant: memory does not fail");
     }
 
+    /// Makes a store's heartbeats report this many free bytes, or plenty.
+    pub(crate) fn limit_space(&self, store: u64, bytes: Option<u64>) {
+        let scarce = &mut lock(&self.state).ext.scarce_space;
+        scarce.remove(&store);
+        scarce.extend(bytes.map(|bytes| (store, bytes)));
+    }
+
+    /// The stores whose latest heartbeat shows a full disk.
+    pub(crate) fn stores_known_as_full(&self) -> Vec<u64> {
+        let state = lock(&self.state);
+        let is_full = |store: &&StoreInfo| store.stats.as_ref().is_some_and(|stats| stats.available < 1 << 30);
+        state.cluster.stores().iter().filter(is_full).map(|store| store.meta.id).collect()
+    }
+
     /// The running operators, by region.
     pub fn running_operators(&self) -> Vec<(u64, OperatorKind)> {
         let state = lock(&self.state);
@@ -32,10 +46,15 @@ impl SimScheduler {
         running.map(|(region_id, operator)| (region_id, operator.kind)).collect()
     }
 
-    /// An operator that another one has replaced.
+    /// An operator that another one has replaced, other than the eviction of a leader from a full disk.
     pub fn replaced_operator(&self) -> Option<String> {
         let state = lock(&self.state);
-        let mut replaced = state.cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Replace);
+        let is_evicted = |region_id, at_ms| {
+            let mut successors = state.cluster.operators().filter(|(id, it)| (*id, it.begun_ms) == (region_id, at_ms));
+            successors.any(|(_, it)| it.author == Author::AssignLeaders && it.why.contains("full disk"))
+        };
+        let replaced = state.cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Replace);
+        let mut replaced = replaced.filter(|(region_id, operator)| !is_evicted(*region_id, operator.ended_ms));
         replaced.next().map(|(region_id, operator)| format!("region {region_id}: {}", operator.kind))
     }
 

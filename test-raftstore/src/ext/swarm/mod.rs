@@ -32,6 +32,7 @@ use raftstore::split::SplitLimits;
 
 pub use self::coverage::Coverage;
 use self::features::{Feature, Features};
+pub(crate) use self::health::health_reports;
 use self::history_check::HistoryCheck;
 use self::overlaps::Overlaps;
 use self::run::Run;

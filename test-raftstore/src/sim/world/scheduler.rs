@@ -73,6 +73,8 @@ impl SchedulerState {
         let incarnation = self.starts.get(&stats.store_id).copied().unwrap_or_default();
         // A store is busy while its disk is full.
         let available = if stats.is_busy { 0 } else { FREE_BYTES };
+        #[cfg(not(core_only))]
+        let available = self.ext.scarce_space.get(&stats.store_id).copied().unwrap_or(available);
         let stats = StoreStats { incarnation, available, capacity: FREE_BYTES, ..stats };
         let refused = self.cluster.store_heartbeat(stats.clone(), now_ms).err();
         if matches!(refused, Some(Error::StoreRunsElsewhere { .. } | Error::UnknownStore { .. }))

@@ -22,9 +22,14 @@ use crate::sim::world::Node;
 
 /// Adds the health model and its checks to a run.
 pub(super) fn install(sim: &mut Simulation, run: &Rc<Run>) {
-    sim.ext.combined.workloads.push(Box::<Reports>::default());
+    sim.ext.combined.workloads.push(health_reports());
     sim.ext.combined.workloads.push(Box::new(epilogue::Epilogue::new(sim.seed)));
     sim.ext.combined.checkers.push(Box::new(outage_check::OutageCheck::new(run)));
+}
+
+/// The health model with H-STOP, for a campaign that has no long outages.
+pub(crate) fn health_reports() -> Box<dyn Workload> {
+    Box::<Reports>::default()
 }
 
 /// Delivers the stores' reports and the scheduler's ticks, as their processes do.

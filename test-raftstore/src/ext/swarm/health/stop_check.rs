@@ -1,5 +1,5 @@
 //! Invariant H-STOP: if the scheduler says that a store can stop, each of its regions has a quorum of other voters that
-//! run, and whose logs have all that was committed ten seconds ago.
+//! run, are not shutting down, and whose logs have all that was committed ten seconds ago.
 //!
 //! The logs are read from the replicas, not from the stores' reports.
 
@@ -40,6 +40,7 @@ impl StopCheck {
                     |voter: u64| region.peers.iter().find(|peer| peer.id == voter).map_or(0, |peer| peer.store_id);
                 let counts = |voter: &&u64| {
                     let store = sim.stores.get(&host(**voter)).filter(|it| it.id != stopped && it.running.is_some());
+                    let store = store.filter(|it| it.ext.stopping != Some(it.incarnation));
                     store.is_some_and(|store| has_entry(sim, store, region.id, **voter, index))
                 };
                 let configuration = conf_state(region);

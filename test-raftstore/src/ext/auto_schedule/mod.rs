@@ -2,7 +2,7 @@
 //!
 //! | Id | Invariant |
 //! |---|---|
-//! | P-ONE | no operator replaces a running one, and a region has at most one surplus replica |
+//! | P-ONE | only an eviction from a full disk replaces an operator, and a region has at most one surplus replica |
 //! | P-HEALTHY | no step reduces a region's healthy voters, unless it has too many |
 //! | P-BACK | no replica moves back to a store that it left, while the cluster is unchanged |
 //! | P-RESUME | a new scheduler leader continues all running operators |
@@ -11,6 +11,12 @@
 //! | L-SPREAD | after healing, replicas are in as many zones as possible |
 //!
 //! A voter is healthy if it has data, and the scheduler does not consider its store lost.
+//!
+//! Half of the seeds change the settings during the faults (`settings.rs`), and half fill the disks afterwards
+//! (`full_disks.rs`).
+
+mod full_disks;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +25,13 @@ use proto::metapb::{Peer, PeerRole, Region};
 use proto::pdpb::RegionHeartbeatResponse;
 use scheduler::state::{Decision, OperatorKind};
 
+use super::swarm;
 use crate::rng::SeededRng;
 use crate::show::{Show, listed};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
 use crate::sim::members::is_joint;
+use crate::sim::variations::in_half_of_the_seeds;
 
 /// How often a scheduler is followed by another one in a run, at the most.
 const SCHEDULERS: u32 = 3;
@@ -41,6 +49,7 @@ pub struct Placement {
     scene: (usize, Vec<u64>),
     /// The stores that each region's replicas have left since the scene has changed, and why.
     left: BTreeMap<(u64, u64), String>,
+    premises: settings::Premises,
 }
 
 impl Placement {
@@ -48,7 +57,14 @@ impl Placement {
     pub fn new(seed: u64) -> Self {
         let mut rng = SeededRng::stream(seed, "placement");
         let has_zones = rng.chance(300);
-        Self { rng, has_zones, successions: 0, scene: Default::default(), left: BTreeMap::new() }
+        Self {
+            rng,
+            has_zones,
+            successions: 0,
+            scene: Default::default(),
+            left: BTreeMap::new(),
+            premises: Default::default(),
+        }
     }
 
     /// The zone of a store.
@@ -60,7 +76,9 @@ impl Placement {
     fn check_back(&mut self, decisions: &[Decision]) -> Result<(), String> {
         for Decision { region_id, kind, why, .. } in decisions {
             let OperatorKind::MovePeer { from, to } = *kind else { continue };
-            if let Some(before) = self.left.get(&(*region_id, to)) {
+            // A full disk may undo balancing, but not the reverse.
+            let is_relief = |why: &str| why.ends_with("short of disk space");
+            if let Some(before) = self.left.get(&(*region_id, to)).filter(|it| !is_relief(why) || is_relief(it)) {
                 return Err(format!(
                     "region {region_id}: the scheduler decided to {kind} ({why}), \
                      but it had moved the replica off store {to} earlier ({before})"
@@ -91,6 +109,20 @@ fn voters(region: &Region) -> impl Iterator<Item = Peer> {
 }
 
 impl Simulation {
+    /// Puts the scheduler in charge, and adds the workloads that test its decisions.
+    pub(crate) fn start_auto_schedule(&mut self) {
+        self.scheduler.run_by_itself(self.ext.placement.has_zones);
+        self.scheduler.report_formats();
+        let half = |kind| in_half_of_the_seeds(self.seed, &self.settings, kind);
+        // A zone leaves a replica no choice of store.
+        let (settings, disks) =
+            (half("changing settings"), half("full disks").filter(|_| !self.ext.placement.has_zones));
+        let workloads = &mut self.ext.combined.workloads;
+        workloads.push(swarm::health_reports());
+        workloads.extend(settings.map(|rng| Box::new(settings::ChangingSettings::new(rng)) as _));
+        workloads.extend(disks.map(|rng| Box::new(full_disks::FullDisks::new(rng)) as _));
+    }
+
     /// A store has reported, and the scheduler looks at the cluster.
     pub(crate) fn run_scheduler(&mut self, store: u64, now_ms: u64) -> Result<(), Broken> {
         if self.phase != RunPhase::Settling
@@ -101,10 +133,15 @@ impl Simulation {
             self.on_succession()?;
         }
         let (decisions, orders) = self.scheduler.look_around(store, now_ms);
+        self.ext.placement.premises.note(&decisions);
+        for Decision { region_id, kind, why, .. } in &decisions {
+            self.note("decision", 0, *region_id, vec![("what", kind.to_string().into()), ("why", why.clone().into())]);
+        }
         if let Some(replaced) = self.scheduler.replaced_operator() {
             return Err(Broken::safety("P-ONE", format!("a running operator was replaced by another: {replaced}")));
         }
-        let scene = (self.scheduler.regions().len(), self.scheduler.unfit_stores());
+        let troubled = [self.scheduler.unfit_stores(), self.scheduler.stores_known_as_full()].concat();
+        let scene = (self.scheduler.regions().len(), troubled);
         if self.phase == RunPhase::Faults || scene != self.ext.placement.scene {
             self.ext.placement.scene = scene;
             self.ext.placement.left.clear();
@@ -144,7 +181,8 @@ impl Simulation {
         let known = regions.iter().find(|region| region.id == answer.region_id);
         let Some(region) = known.filter(|_| self.settings.ext.auto_schedule) else { return Ok(()) };
         let wanted = self.scheduler.wanted_replicas();
-        if region.peers.len() > wanted + 1 {
+        self.check_premises(region, answer)?;
+        if region.peers.len() > wanted.max(self.ext.placement.premises.most_replicas) + 1 {
             let details = format!("{} has more than one surplus replica; configured replicas: {wanted}", region.show());
             return Err(Broken::safety("P-ONE", details));
         }
