@@ -30,6 +30,13 @@ struct FullStore {
     history: VecDeque<(VirtualTime, usize)>,
 }
 
+impl FullStore {
+    /// The replicas that still take space.
+    fn unreclaimed(&self) -> usize {
+        self.history.iter().map(|(_, replicas)| *replicas).max().unwrap_or(self.replicas)
+    }
+}
+
 pub(super) struct FullDisks {
     /// `None` once the disks have filled.
     rng: Option<SeededRng>,
@@ -68,7 +75,9 @@ impl FullDisks {
             while store.history.get(1).is_some_and(|(at, _)| *at + RECLAIM <= sim.clock.now()) {
                 store.history.pop_front();
             }
-            let gone = store.replicas.saturating_sub(store.history[0].1) as u64;
+            // A replica that was on its way takes no space here, so the store need not give up another for it.
+            store.replicas = store.replicas.max(store.unreclaimed());
+            let gone = (store.replicas - store.unreclaimed()) as u64;
             let free = RESERVE + (gone * REPLICA_BYTES + REPLICA_BYTES * 3 / 4) - store.excess as u64 * REPLICA_BYTES;
             running.parts.router.disk().report(free, RESERVE);
             sim.scheduler.limit_space(*id, Some(free.saturating_sub(RESERVE)));
@@ -130,7 +139,7 @@ impl Workload for FullDisks {
                 );
                 return Err(Broken::safety("P-SCARCE", details));
             }
-        } else if self.full.values().any(|store| store.history[0].1 < store.replicas) {
+        } else if self.full.values().any(|store| store.unreclaimed() < store.replicas) {
             // By now every store has reported on its full disk.
             let accepts_writes = |id: &u64| {
                 sim.scheduler.call(|it| it.store_health(*id).is_some_and(|it| it.read_only_regions.is_empty()))
