@@ -204,7 +204,13 @@ pub(crate) async fn tick<E: Engine>(node: Arc<Node<E>>) {
                 cluster.tick_health();
                 Ok(cluster.has_operator_awaiting_reports())
             })?;
-            if awaits_reports { node.with_cluster(|cluster| Ok(node.reconsider(cluster))) } else { Ok(()) }
+            if !awaits_reports {
+                return Ok(());
+            }
+            node.with_cluster(|cluster| {
+                node.reconsider(cluster);
+                Ok(())
+            })
         });
     }
 }
