@@ -2,7 +2,7 @@
 //!
 //! Owner: [`SnapshotTraffic`](super::SnapshotTraffic). Invariant: a transfer counts only beyond the point that earlier
 //! ones for the same peer have reached, so one that fails or is rejected again and again is no progress. After a
-//! snapshot that the peer has restored, the count begins anew: the leader sends another if that is cheaper than the log.
+//! snapshot that the peer has restored, the count restarts: the leader sends another if that is cheaper than the log.
 
 use std::collections::BTreeMap;
 
@@ -72,6 +72,9 @@ mod tests {
         let mut progress = Progress::default();
         progress.complete(1, 50);
         assert_eq!(progress.take_advanced(), 1);
+        progress.record(1, 30);
+        progress.complete(1, 50);
+        assert_eq!(progress.take_advanced(), 0);
         for (applied, advanced) in [(49, 0), (50, 1), (50, 0)] {
             progress.note_applied(1, applied);
             progress.record(1, 30);
