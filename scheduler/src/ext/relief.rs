@@ -85,7 +85,8 @@ pub(super) fn decide(view: &mut View<'_>, decisions: &mut Vec<Decision>) {
 
 fn next<'a>(view: &View<'a>, needed: &BTreeSet<u64>) -> Option<(&'a RegionInfo, Decision)> {
     let sources = view.stores().filter(|_| view.schedule.balance_regions);
-    let sources = sources.filter_map(|from| Some((shortages::rank(view, needed, from), from, reason(view, from)?)));
+    let sources =
+        sources.filter_map(|from| reason(view, from).map(|why| (shortages::rank(view, needed, from), from, why)));
     let mut sources = Vec::from_iter(sources);
     sources.sort_by_key(|(rank, ..)| *rank);
     // A less urgent store gets no move, even if a slot is free: it would use up a region that a more urgent one needs.

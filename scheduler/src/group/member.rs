@@ -477,12 +477,11 @@ impl<E: Engine> Member<E> {
 
     /// The leader, or 0. Raft alone would keep naming a silent one to a learner, which never campaigns.
     fn leader_id(&self) -> u64 {
-        let (raft, leader_id) = (&self.node.raft, self.node.raft.leader_id());
-        match raft.is_promotable() || raft.hears_leader() || self.peers.is_heard(leader_id) {
-            _ if self.is_outdated() => self.peers.leader_id(),
-            true => leader_id,
-            false => 0,
+        if self.is_outdated() {
+            return self.peers.leader_id();
         }
+        let (raft, leader_id) = (&self.node.raft, self.node.raft.leader_id());
+        if raft.is_promotable() || raft.hears_leader() || self.peers.is_heard(leader_id) { leader_id } else { 0 }
     }
 
     pub(super) fn current_session(&self) -> Option<u64> {

@@ -175,9 +175,7 @@ impl<E: Engine> Pd for PdService<E> {
             self.0.counters.store_heartbeats.inc();
             self.0.history.note(store_id, load);
             self.replace_corrupted(cluster, store_id, now_ms);
-            for order in cluster.dispatch_changed(store_id, now_ms) {
-                self.0.heartbeat_streams.push(store_id, order);
-            }
+            self.0.send_changed_steps(cluster, store_id, now_ms);
             self.0.schedule_round(cluster, now_ms);
             self.split_at_label_bounds(cluster, now_ms);
             let cluster_version = CLUSTER_VERSION.to_owned();

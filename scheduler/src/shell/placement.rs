@@ -14,13 +14,18 @@ impl<E: Engine> Node<E> {
         }
     }
 
+    /// Sends a store's leaders the steps that have changed since they were sent.
+    pub(crate) fn send_changed_steps(&self, cluster: &mut Cluster<E>, store_id: u64, now_ms: u64) {
+        for response in cluster.dispatch_changed(store_id, now_ms) {
+            self.heartbeat_streams.push(store_id, response);
+        }
+    }
+
     /// Sends the steps that health reports have changed, and runs a round, without waiting for store heartbeats.
     pub(crate) fn reconsider(&self, cluster: &mut Cluster<E>) {
         let now_ms = self.now_ms();
         for store_id in Vec::from_iter(cluster.stores().iter().map(|store| store.meta.id)) {
-            for response in cluster.dispatch_changed(store_id, now_ms) {
-                self.heartbeat_streams.push(store_id, response);
-            }
+            self.send_changed_steps(cluster, store_id, now_ms);
         }
         self.schedule_round(cluster, now_ms);
     }

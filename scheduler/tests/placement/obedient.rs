@@ -106,10 +106,14 @@ impl Park {
 
     /// The same with other settings.
     pub fn with(mut self, change: impl FnOnce(&mut Schedule)) -> Self {
+        self.change_schedule(change);
+        self
+    }
+
+    pub fn change_schedule(&mut self, change: impl FnOnce(&mut Schedule)) {
         let mut schedule = *self.cluster.schedule();
         change(&mut schedule);
         self.cluster.put_schedule(schedule).unwrap();
-        self
     }
 
     /// Another scheduler takes over, with what is on disk. It has heard the stores, and no leader yet.

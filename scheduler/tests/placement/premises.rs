@@ -2,7 +2,6 @@
 
 use proto::healthpb::{RejectedChange, ReplicaReport};
 use proto::metapb;
-use proto::operatorpb::Schedule;
 use proto::pdpb::OperatorStatus;
 use scheduler::state::OperatorKind;
 
@@ -58,7 +57,7 @@ fn a_store_that_is_being_removed_stays_while_the_quorum_needs_it() {
     world.run(40);
     world.park.cluster.remove_store(4, false, world.park.now_ms).unwrap();
     set_replicas(&mut world.park, 3);
-    change_schedule(&mut world, |it| it.repair = true);
+    world.park.change_schedule(|it| it.repair = true);
     world.run_until(25, |world| world.park.stores_of(1).len() == 4);
     assert!(world.park.stores_of(1).contains(&4), "{:?}", world.park.decisions);
 }
@@ -72,12 +71,6 @@ fn copying(cause: impl FnOnce(&mut Faulty)) -> Faulty {
     world
 }
 
-fn change_schedule(world: &mut Faulty, change: impl FnOnce(&mut Schedule)) {
-    let mut schedule = *world.park.cluster.schedule();
-    change(&mut schedule);
-    world.park.cluster.put_schedule(schedule).unwrap();
-}
-
 #[test]
 fn a_copy_ends_with_its_reason() {
     type Event = fn(&mut Faulty);
@@ -87,7 +80,10 @@ fn a_copy_ends_with_its_reason() {
         (drain, |world| set_replicas(&mut world.park, 2)),
         (|world| world.lose(3), |world| _ = world.park.alive.insert(3)),
         (|world| set_replicas(&mut world.park, 4), |world| set_replicas(&mut world.park, 3)),
-        (|world| _ = world.faults.insert(3, FullDisk), |world| change_schedule(world, |it| it.balance_regions = false)),
+        (
+            |world| _ = world.faults.insert(3, FullDisk),
+            |world| world.park.change_schedule(|it| it.balance_regions = false),
+        ),
     ];
     for (number, (cause, change)) in cases.into_iter().enumerate() {
         let mut world = copying(cause);

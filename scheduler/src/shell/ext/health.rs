@@ -138,9 +138,10 @@ impl<E: Engine> Node<E> {
     fn scheduler_problems(&self) -> Vec<HealthProblem> {
         self.replica.with_member(|group| {
             let members = group.view().members;
-            let problems_of =
-                |(id, member)| schedulers::problems_of(member, &group.status_of(id), group.is_lagging(id));
-            members.iter().map(|(id, member)| (*id, member)).flat_map(problems_of).collect()
+            members
+                .iter()
+                .flat_map(|(&id, member)| schedulers::problems_of(member, &group.status_of(id), group.is_lagging(id)))
+                .collect()
         })
     }
 

@@ -99,7 +99,6 @@ fn is_wanted(view: &View<'_>, region: &RegionInfo, operator: &Operator) -> bool 
 }
 
 fn is_repair_wanted(view: &View<'_>, region: &RegionInfo, operator: &Operator) -> bool {
-    let is_voter = |store_id| region.voters().any(|peer| peer.store_id == store_id);
     let is_corrupted = |store_id| view.store(store_id).is_some_and(|store| store.corrupted.contains(&region.id()));
     match operator.kind {
         // The replacement of a corrupted replica has no switch. A restart loses the evidence, but repairs nothing.
@@ -107,12 +106,11 @@ fn is_repair_wanted(view: &View<'_>, region: &RegionInfo, operator: &Operator) -
         OperatorKind::ReplacePeer { .. } | OperatorKind::TransferLeader { .. } | OperatorKind::Split => true,
         _ if !view.schedule.repair => false,
         OperatorKind::AddPeer { .. } => view.lacks_replica(region),
-        OperatorKind::RemovePeer { store_id } if is_voter(store_id) => {
+        OperatorKind::RemovePeer { store_id } => {
+            let Some(voter) = region.voters().find(|peer| peer.store_id == store_id) else { return true };
             let rank = |peer: &Peer| (repair::dispensability(view, region, peer.store_id), lags(region, peer));
-            let own = region.voters().find(|peer| peer.store_id == store_id).map(rank);
-            region.voters().count() > view.replicas && region.voters().map(rank).max() == own
+            region.voters().count() > view.replicas && region.voters().map(rank).max() == Some(rank(voter))
         }
-        OperatorKind::RemovePeer { .. } => true,
         OperatorKind::MovePeer { from, to } => {
             region.voters().count() <= view.replicas && (!view.may_hold(from) || separates(view, region, from, to))
         }

@@ -96,14 +96,13 @@ impl Workload for FullDisks {
     fn begin_epilogue(&mut self, sim: &Simulation) -> Option<u64> {
         let (mut rng, stores) = (self.rng.take()?, planned_stores(sim));
         let spared = *rng.pick(&Vec::from_iter(sim.stores.keys().copied()))?;
-        let full = |id| FullStore {
+        let mut full = |id| FullStore {
             replicas: holds(&stores, id),
             excess: rng.within(1..=2) as usize,
             gone_uninformed: 0,
             history: [].into(),
         };
-        let ids = Vec::from_iter(sim.stores.keys().copied().filter(|id| *id != spared));
-        self.full = ids.iter().copied().zip(ids.iter().copied().map(full)).collect();
+        self.full = sim.stores.keys().copied().filter(|id| *id != spared).map(|id| (id, full(id))).collect();
         self.measure(sim);
         Some(LIMIT)
     }

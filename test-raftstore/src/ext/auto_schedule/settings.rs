@@ -50,7 +50,6 @@ impl ChangingSettings {
         Self { rng, next: VirtualTime::ZERO, original: None }
     }
 
-    /// More replicas take a while to build, so that setting changes less often than it stays.
     fn change(&mut self, replicas: &mut u32, schedule: &mut Schedule) {
         let is_on = self.rng.chance(700);
         match self.rng.within(0..=7) {
