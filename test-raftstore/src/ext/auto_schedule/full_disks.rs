@@ -2,10 +2,13 @@
 //!
 //! P-SCARCE: while a region has no majority with space, and each of its full stores could give up a replica, no store
 //! gives up more than it must. L-WRITES: once enough replicas have moved, every region accepts writes.
+//!
+//! Region balancing is off until the scheduler knows of every change of the disks, so it is judged only on what it knows.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::metapb::Region;
+use proto::operatorpb::Schedule;
 use scheduler::state::OperatorKind;
 
 use crate::clock::VirtualTime;
@@ -20,29 +23,35 @@ const RESERVE: u64 = 4 << 20;
 const RECLAIM: u64 = 1_500_000;
 const LIMIT: u64 = 90_000_000;
 
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    Before,
+    Filling,
+    Relief,
+    Emptying,
+    Done,
+}
+
 struct FullStore {
+    /// When the relief began.
     replicas: usize,
     /// How many of them must go.
     excess: usize,
-    /// How many had gone before the scheduler knew of every full disk.
-    gone_uninformed: usize,
     /// Its number of replicas at recent turns.
     history: VecDeque<(VirtualTime, usize)>,
 }
 
 impl FullStore {
-    /// The replicas that still take space.
-    fn unreclaimed(&self) -> usize {
-        self.history.iter().map(|(_, replicas)| *replicas).max().unwrap_or(self.replicas)
+    /// The replicas whose space it has got back.
+    fn reclaimed(&self) -> usize {
+        self.history.front().map_or(0, |(_, replicas)| self.replicas.saturating_sub(*replicas))
     }
 }
 
 pub(super) struct FullDisks {
-    /// `None` once the disks have filled.
-    rng: Option<SeededRng>,
+    rng: SeededRng,
+    stage: Stage,
     full: BTreeMap<u64, FullStore>,
-    /// Whether the scheduler knew of every full disk at the last turn.
-    was_informed: bool,
 }
 
 fn holds(stores: &[Vec<u64>], store: u64) -> usize {
@@ -64,7 +73,14 @@ fn planned_stores(sim: &Simulation) -> Vec<Vec<u64>> {
 
 impl FullDisks {
     pub(super) fn new(rng: SeededRng) -> Self {
-        Self { rng: Some(rng), full: BTreeMap::new(), was_informed: false }
+        Self { rng, stage: Stage::Before, full: BTreeMap::new() }
+    }
+
+    fn enter(&mut self, sim: &Simulation, stage: Stage) {
+        let balance_regions = matches!(stage, Stage::Relief | Stage::Done);
+        let changed = sim.scheduler.call(|it| it.put_schedule(Schedule { balance_regions, ..*it.schedule() }));
+        assert!(matches!(changed, Some(Ok(()))), "invariant: the scheduler runs after the faults");
+        self.stage = stage;
     }
 
     /// Reports each full disk to its store, and to the scheduler.
@@ -75,84 +91,89 @@ impl FullDisks {
             while store.history.get(1).is_some_and(|(at, _)| *at + RECLAIM <= sim.clock.now()) {
                 store.history.pop_front();
             }
-            // A replica that was on its way takes no space here, so the store need not give up another for it.
-            store.replicas = store.replicas.max(store.unreclaimed());
-            let gone = (store.replicas - store.unreclaimed()) as u64;
-            let free = RESERVE + (gone * REPLICA_BYTES + REPLICA_BYTES * 3 / 4) - store.excess as u64 * REPLICA_BYTES;
+            let reclaimed = store.reclaimed() as u64 * REPLICA_BYTES;
+            let free = RESERVE + reclaimed + REPLICA_BYTES * 3 / 4 - store.excess as u64 * REPLICA_BYTES;
             running.parts.router.disk().report(free, RESERVE);
             sim.scheduler.limit_space(*id, Some(free.saturating_sub(RESERVE)));
         }
     }
 
-    fn end(&mut self, sim: &mut Simulation) {
-        for id in std::mem::take(&mut self.full).into_keys() {
-            sim.stores[&id].running.iter().for_each(|it| _ = it.parts.router.disk().report(u64::MAX, RESERVE));
-            sim.scheduler.limit_space(id, None);
-        }
-    }
-}
-
-impl Workload for FullDisks {
-    fn begin_epilogue(&mut self, sim: &Simulation) -> Option<u64> {
-        let (mut rng, stores) = (self.rng.take()?, planned_stores(sim));
-        let spared = *rng.pick(&Vec::from_iter(sim.stores.keys().copied()))?;
-        let mut full = |id| FullStore {
-            replicas: holds(&stores, id),
-            excess: rng.within(1..=2) as usize,
-            gone_uninformed: 0,
-            history: [].into(),
-        };
-        self.full = sim.stores.keys().copied().filter(|id| *id != spared).map(|id| (id, full(id))).collect();
-        self.measure(sim);
-        Some(LIMIT)
-    }
-
-    fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
-        if self.full.is_empty() {
-            return Ok(());
-        }
-        self.measure(sim);
+    /// Begins the relief once heartbeats and health reports have shown every full disk, and no replica has just moved.
+    fn await_knowledge(&mut self, sim: &Simulation) {
         let stores = planned_stores(sim);
-        let known = sim.scheduler.stores_known_as_full();
-        let is_informed = self.full.keys().all(|id| known.contains(id));
-        if !std::mem::replace(&mut self.was_informed, is_informed) || !is_informed {
-            for (id, store) in &mut self.full {
-                store.gone_uninformed = store.replicas.saturating_sub(holds(&stores, *id));
-            }
+        let is_steady = |(id, store): (&u64, &FullStore)| {
+            store.history.front().is_some_and(|(at, _)| *at + RECLAIM <= sim.clock.now())
+                && store.history.iter().all(|(_, replicas)| *replicas == holds(&stores, *id))
+        };
+        if sim.scheduler.stores_known_as_full().iter().eq(self.full.keys()) && self.full.iter().all(is_steady) {
+            self.full.iter_mut().for_each(|(id, store)| store.replicas = holds(&stores, *id));
+            self.enter(sim, Stage::Relief);
         }
+    }
+
+    /// Checks P-SCARCE. Returns whether the relief is over.
+    fn check_relief(&self, sim: &Simulation) -> Result<bool, Broken> {
+        let stores = planned_stores(sim);
         let given_up = |id: u64| self.full[&id].replicas.saturating_sub(holds(&stores, id));
         let lacks = |id: &&u64| self.full.get(*id).is_some_and(|store| given_up(**id) < store.excess);
         let can_give =
             |id: &u64| stores.iter().any(|it| it.contains(id) && it.iter().all(|id| self.full.contains_key(id)));
         let blocked = Vec::from_iter(stores.iter().filter(|it| 2 * it.iter().filter(lacks).count() >= it.len()));
         if blocked.iter().any(|it| !it.iter().filter(lacks).all(can_give)) {
-            self.end(sim); // The spared store has too many of the regions.
-        } else if let Some(waiting) = blocked.first() {
-            if let Some((id, store)) =
-                self.full.iter().find(|(id, store)| given_up(**id) > store.excess.max(store.gone_uninformed))
-            {
-                let details = format!(
-                    "store {id} gives up {} replicas where {} would do, while a region on stores {waiting:?} waits",
-                    given_up(*id),
-                    store.excess
-                );
-                return Err(Broken::safety("P-SCARCE", details));
-            }
-        } else if self.full.values().any(|store| store.unreclaimed() < store.replicas) {
-            // By now every store has reported on its full disk.
+            return Ok(true); // The spared store has too many of the regions.
+        }
+        let Some(waiting) = blocked.first() else {
             let accepts_writes = |id: &u64| {
                 sim.scheduler.call(|it| it.store_health(*id).is_some_and(|it| it.read_only_regions.is_empty()))
-                    == Some(true)
             };
-            if sim.stores.keys().all(accepts_writes) {
-                self.end(sim);
-            }
+            return Ok(sim.stores.keys().all(|id| accepts_writes(id) == Some(true)));
+        };
+        let Some((id, store)) = self.full.iter().find(|(id, store)| given_up(**id) > store.excess) else {
+            return Ok(false);
+        };
+        let details = format!(
+            "store {id} gives up {} replicas where {} would do, while a region on stores {waiting:?} waits",
+            given_up(*id),
+            store.excess
+        );
+        Err(Broken::safety("P-SCARCE", details))
+    }
+
+    fn empty_disks(&mut self, sim: &Simulation) {
+        for id in std::mem::take(&mut self.full).into_keys() {
+            sim.stores[&id].running.iter().for_each(|it| _ = it.parts.router.disk().report(u64::MAX, RESERVE));
+            sim.scheduler.limit_space(id, None);
+        }
+        self.enter(sim, Stage::Emptying);
+    }
+}
+
+impl Workload for FullDisks {
+    fn begin_epilogue(&mut self, sim: &Simulation) -> Option<u64> {
+        if self.stage != Stage::Before {
+            return None;
+        }
+        let spared = *self.rng.pick(&Vec::from_iter(sim.stores.keys().copied()))?;
+        let mut full = || FullStore { replicas: 0, excess: self.rng.within(1..=2) as usize, history: [].into() };
+        self.full = sim.stores.keys().filter(|id| **id != spared).map(|id| (*id, full())).collect();
+        self.enter(sim, Stage::Filling);
+        Some(LIMIT)
+    }
+
+    fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
+        self.measure(sim);
+        match self.stage {
+            Stage::Filling => self.await_knowledge(sim),
+            Stage::Relief if self.check_relief(sim)? => self.empty_disks(sim),
+            Stage::Emptying if sim.scheduler.stores_known_as_full().is_empty() => self.enter(sim, Stage::Done),
+            _ => {}
         }
         Ok(())
     }
 
     fn pending(&self, _: &Simulation) -> Option<(&'static str, String)> {
         let stores = Vec::from_iter(self.full.keys());
-        (!stores.is_empty()).then(|| ("L-WRITES", format!("regions reject writes since stores {stores:?} filled up")))
+        let is_running = !matches!(self.stage, Stage::Before | Stage::Done);
+        is_running.then(|| ("L-WRITES", format!("regions reject writes since stores {stores:?} filled up")))
     }
 }

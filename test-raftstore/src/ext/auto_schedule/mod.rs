@@ -76,9 +76,7 @@ impl Placement {
     fn check_back(&mut self, decisions: &[Decision]) -> Result<(), String> {
         for Decision { region_id, kind, why, .. } in decisions {
             let OperatorKind::MovePeer { from, to } = *kind else { continue };
-            // A full disk may undo balancing, but not the reverse.
-            let is_relief = |why: &str| why.ends_with("short of disk space");
-            if let Some(before) = self.left.get(&(*region_id, to)).filter(|it| !is_relief(why) || is_relief(it)) {
+            if let Some(before) = self.left.get(&(*region_id, to)) {
                 return Err(format!(
                     "region {region_id}: the scheduler decided to {kind} ({why}), \
                      but it had moved the replica off store {to} earlier ({before})"
