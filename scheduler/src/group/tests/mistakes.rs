@@ -81,6 +81,14 @@ fn is_reported_outdated(world: &World, address: u64) -> bool {
     leader.is_some_and(|leader| leader.status_of(member_id(world, address)).is_outdated)
 }
 
+/// Whether a running member takes part in Raft, although its log ends before what the leader has counted.
+fn hides_lost_entries(world: &World, address: u64) -> bool {
+    let leader = world.answering().and_then(|(leader, _)| world.member(leader));
+    let (Some(leader), Some(member)) = (leader, world.member(address)) else { return false };
+    let matched = leader.node.raft.tracker().get(member.node.raft.id()).map_or(0, |progress| progress.matched);
+    matched > member.node.raft.last_index() && !member.is_outdated() && !world.is_stalled(address)
+}
+
 impl Trial {
     fn new(seed: u64, size: u64) -> Self {
         let world = Arc::new(Mutex::new(World::with_members(seed, size)));
@@ -125,7 +133,12 @@ impl Trial {
         heal(&mut self.world());
         self.run_until("no leader", |world| world.answering().is_some());
         let committed = self.world().nodes.values().flat_map(|node| &node.member).map(|it| it.view().applied).max();
+        let mut last_sound_ms = self.world().now_ms;
         self.run_until("S-NAMED: a member stays behind, and is not reported", |world| {
+            if !world.nodes.keys().any(|address| hides_lost_entries(world, *address)) {
+                last_sound_ms = world.now_ms;
+            }
+            assert!(world.now_ms < last_sound_ms + 1_000, "S-NAMED: a member lacks what it has acknowledged");
             let is_level = |address| world.member(address).is_some_and(|it| Some(it.view().applied) > committed);
             world.nodes.keys().all(|address| is_level(*address) || is_reported_outdated(world, *address))
         });
@@ -267,6 +280,8 @@ fn an_outdated_member_never_votes_again() {
     assert!(world.member(1).unwrap().stop_obstacle(&[]).unwrap().unwrap().contains("outdated"));
     world.crash(1, u64::MAX / 2);
     world.crash(2, 0);
+    world.start(2);
+    assert!(world.member(2).unwrap().is_outdated(), "it has forgotten its mark");
     world.start(3);
     assert_no_service(world);
     world.start(1);
