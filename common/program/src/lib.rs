@@ -1,10 +1,11 @@
-//! What the programs share: their version, lease clock, disk measurement and manual pages, and the parsing of flags,
-//! sizes and durations.
+//! What the programs share: their version, lease clock, checks of the data directory and manual pages, and the parsing
+//! of flags, sizes and durations.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
 mod characters;
 mod clock;
+mod directory;
 mod disk;
 mod duration;
 pub mod habits;
@@ -22,6 +23,7 @@ use clap::error::{ContextKind, ErrorKind};
 
 pub use characters::is_invisible;
 pub use clock::{cpu_time, lease_clock};
+pub use directory::OpenDirectory;
 pub use disk::FreeSpace;
 pub use duration::{parse_duration, parse_seconds};
 pub use question::confirm;

@@ -20,9 +20,10 @@ use super::status::Status;
 use super::{Member, TICK_MS};
 
 /// What an operator does about an outdated member.
-pub(crate) const REMEDY: &str = "Start it with its newest data directory. If that is lost, move this one aside, and \
-    start it with --join. If most schedulers have only such copies, create the file ACCEPT_LOSS in the data directories \
-    of just enough of them to make a majority, and restart those, to continue without the newer writes";
+pub(crate) const REMEDY: &str = "Start it with its newest data directory. If that is lost, first start all other \
+    schedulers. If they elect a leader, move this directory aside, and start it with --join. Otherwise keep them \
+    running, create the file ACCEPT_LOSS in the directory of one outdated scheduler after another, and restart that \
+    one, until there is a leader; writes that no running scheduler has are then lost";
 /// How often the record is added to a write that happens anyway. An idle member syncs every five seconds.
 const SAVE_TICKS: u64 = 1_000 / TICK_MS;
 

@@ -22,6 +22,8 @@ pub(crate) enum Obstacle {
     Learner(u64),
     #[error("scheduler {0} cannot read its data, so it cannot lead: see `tinykv-ctl health`")]
     Corrupted(u64),
+    #[error("scheduler {0} cannot lead, because its data directory is an outdated copy: see `tinykv-ctl health`")]
+    Outdated(u64),
     #[error("scheduler {0} cannot lead, because its disk is slow, hung or full: see `tinykv-ctl health`")]
     Disk(u64),
     #[error("scheduler {0} does not respond to the leader: start it, or choose another one")]
@@ -45,6 +47,9 @@ impl<E: Engine> Member<E> {
         }
         if self.corrupted_followers.contains(&to) {
             return Err(Obstacle::Corrupted(to));
+        }
+        if self.peers.get(to).is_outdated {
+            return Err(Obstacle::Outdated(to));
         }
         if self.peers.get(to).disk_fault() > self.status().disk_fault() {
             return Err(Obstacle::Disk(to));

@@ -1,12 +1,11 @@
-//! Watches the data directory: its free space goes into the member's status, and its disappearance ends the process.
+//! Watches the data directory: its free space goes into the member's status, and its removal ends the process.
 //!
 //! Owner: one task. Invariant: it reads the disk on a thread of its own, so a hung disk blocks nothing else.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use program::FreeSpace;
+use program::{FreeSpace, OpenDirectory};
 use storage::Engine;
 
 use super::replica::Replica;
@@ -16,21 +15,23 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_BELOW_BYTES: u64 = 256 << 20;
 
 /// Runs until it is aborted.
-pub(super) async fn keep_measuring<E: Engine>(replica: Arc<Replica<E>>, database: PathBuf) {
+pub(super) async fn keep_measuring<E: Engine>(replica: Arc<Replica<E>>, database: Arc<OpenDirectory>) {
     loop {
-        let path = database.clone();
-        match tokio::task::spawn_blocking(move || FreeSpace::of(&path)).await {
-            Ok(Ok(space)) => replica.with_member(|member| {
+        let held = database.clone();
+        match tokio::task::spawn_blocking(move || (held.is_gone(), FreeSpace::of(held.path()))).await {
+            Ok((true, _)) => {
+                // Closing the engine would delete files of the directory that has taken its place.
+                std::mem::forget(replica.engine.clone());
+                let path = database.path().display();
+                let message = format!("{path} was removed or replaced while the scheduler was running");
+                return replica.report_error(&storage::Error::Io { message });
+            }
+            Ok((_, Ok(space))) => replica.with_member(|member| {
                 member.process.is_short_of_space = space.available < SHORT_BELOW_BYTES;
                 member.process.lacks_inodes = space.lacks_inodes;
             }),
-            // Writes to its open files still succeed, but no restart would find them.
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound => {
-                let message = format!("{} was removed or moved while the scheduler was running", database.display());
-                return replica.report_error(&storage::Error::Io { message });
-            }
             // The next write reports a disk that fails.
-            Ok(Err(_)) | Err(_) => {}
+            _ => {}
         }
         tokio::time::sleep(INTERVAL).await;
     }

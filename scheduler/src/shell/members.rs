@@ -248,18 +248,23 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
     loop {
         let now = view.borrow_and_update().clone();
         let is_known = now.members.get(&node.own.member_id) == Some(&node.own);
+        let others = || {
+            let members = now.members.values().filter(|member| member.member_id != node.own.member_id);
+            let addresses = members.filter_map(pdpb::Member::address).map(str::to_owned).chain(join.iter().cloned());
+            Endpoints::new(addresses.collect(), security.clone())
+        };
         if now.leads && !is_known {
             // What hinders it now is tried again.
             drop(node.replica.drive(|member, _| member.register(&node.own, false)));
         } else if node.replica.with_member(|member| member.is_outdated()) {
             // It must not take the record from the original, which may only be down.
             node.replica.transport.announce(&join);
+            if now.leader_id == 0 && was_removed(&node, others()).await {
+                return Err(Error::Join { reason: Refused::Removed(node.own.member_id).to_string() });
+            }
         } else if !now.leads && (!is_known || now.leader_id == 0) {
             node.replica.transport.announce(&join);
-            let others = now.members.values().filter(|member| member.member_id != node.own.member_id);
-            let others =
-                others.filter_map(pdpb::Member::address).map(str::to_owned).chain(join.iter().cloned()).collect();
-            match tell_others(&node, Endpoints::new(others, security.clone())).await {
+            match tell_others(&node, others()).await {
                 Ok(members) => node.replica.know(&members),
                 Err(client::Error::Status { code: tonic::Code::FailedPrecondition, message, .. }) => {
                     return Err(Error::Join { reason: message });
@@ -290,6 +295,13 @@ async fn warn_of_other_clusters<E: Engine>(node: &Node<E>, join: Endpoints) -> b
         );
     }
     !foreign.is_empty()
+}
+
+/// Whether the others have a leader, and no longer list this member.
+async fn was_removed<E: Engine>(node: &Node<E>, others: Endpoints) -> bool {
+    let Ok(client) = SchedulerClient::unconnected(others, node.cluster_id, node.logger.clone()) else { return false };
+    let is_other = |member: &pdpb::Member| member.member_id != node.own.member_id;
+    client.get_members().await.is_ok_and(|(members, leader)| leader.is_some() && members.iter().all(is_other))
 }
 
 async fn tell_others<E: Engine>(node: &Node<E>, others: Endpoints) -> client::Result<Vec<pdpb::Member>> {

@@ -65,7 +65,8 @@ async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()
     };
     let mut data_dir = DataDir::open(&config.data_dir)?;
     info!(logger, "data directory opened"; "path" => %config.data_dir.display(), "new" => data_dir.is_new());
-    let extra = ExtraOptions { database: Some(data_dir.database()), accepts_loss: data_dir.accepts_loss(), ..extra };
+    let database = Some(Arc::new(program::OpenDirectory::open(&data_dir.database())?));
+    let extra = ExtraOptions { database, accepts_loss: data_dir.accepts_loss(), ..extra };
     let options = ServeOptions {
         identity: Identity { name: config.name, advertise_addr },
         state: Options {

@@ -4,7 +4,6 @@ mod gate;
 mod requests;
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -112,7 +111,7 @@ pub(super) struct ExtraOptions {
     pub(super) initial_schedulers: InitialSchedulers,
     pub(super) etcd_quota_mib: EtcdQuota,
     /// The engine's directory, if it has one.
-    pub(super) database: Option<PathBuf>,
+    pub(super) database: Option<Arc<program::OpenDirectory>>,
     /// An operator lets an outdated directory continue.
     pub(super) accepts_loss: bool,
 }
@@ -342,8 +341,13 @@ pub(super) async fn open<E: Engine>(
     let mut member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
     member.set_max_clock_drift(extra.max_clock_drift.0);
     if extra.accepts_loss {
-        warn!(log, "continuing without lost writes, because the data directory has the file ACCEPT_LOSS");
+        warn!(
+            log,
+            "accepting the loss of any writes that the data directory lacks, because it has the file ACCEPT_LOSS"
+        );
         member.accept_loss();
+    } else if let Some(outdated) = member.outdated_error() {
+        slog::error!(log, "this scheduler does not vote"; "error" => %outdated);
     }
     let address = options.identity.advertise_addr.clone();
     if has_state && member.is_alone() {

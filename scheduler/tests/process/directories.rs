@@ -114,6 +114,24 @@ async fn a_scheduler_whose_directory_is_deleted_exits() {
     assert_eq!(group.wait_for_exit(1).await.code(), Some(1));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=placement"]
+async fn a_scheduler_whose_directory_is_replaced_exits_and_leaves_the_copy_intact() {
+    let mut group = Group::prepare(Vec::new());
+    let (directory, backup, address) = (group.data_dir(0), group.data_dir(9), group.addresses[0].clone());
+    group.run(0);
+    put(&address, "old").await;
+    assert!(group.terminate(0).success());
+    copy(&directory, &backup);
+    group.run(0);
+    put(&address, "new").await;
+    std::fs::rename(&directory, group.data_dir(8)).unwrap();
+    std::fs::rename(&backup, &directory).unwrap();
+    assert_eq!(group.wait_for_exit(0).await.code(), Some(1));
+    group.run(0);
+    assert_eq!(wait_until("read", async || get(&address, false).await?.ok()).await, "old");
+}
+
 /// The fixture has a stopped group. Scheduler 0 has the newest value, and the other two are marked as outdated.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=placement"]
@@ -133,4 +151,10 @@ async fn data_of_format_9_opens_and_continues_with_consent() {
     group.run(0);
     assert_eq!(wait_until("read", async || get(&group.addresses[1], false).await?.ok()).await, "new");
     assert!(!consent.exists());
+
+    // The member that is still outdated gets no entry that would tell it of its removal.
+    let client = group.client().await;
+    let (members, _) = client.get_members().await.unwrap();
+    client.remove_scheduler(members.iter().find(|member| member.name == "s2").unwrap().member_id).await.unwrap();
+    assert_eq!(group.wait_for_exit(2).await.code(), Some(1));
 }

@@ -48,6 +48,7 @@ pub(super) struct Registration {
     /// Which start of the store this is, and how far it has come: see [`super::starts`].
     incarnation: Arc<AtomicU64>,
     starts: Starts,
+    directory: Arc<program::OpenDirectory>,
     /// Notes a start in the engines.
     note: Note,
     /// The scheduler has let this start in.
@@ -107,7 +108,11 @@ impl Registration {
         });
         let incarnation = Arc::new(AtomicU64::new(incarnation));
         let (is_admitted, scheduler, log) = (Arc::default(), scheduler.clone(), log.clone());
-        Ok(Self { store, first_report, incarnation, starts, note, is_admitted, scheduler, log })
+        let path = &config.storage.data_dir;
+        let directory = program::OpenDirectory::open(path)
+            .map_err(|error| Error::DataDir { path: path.clone(), reason: error.to_string() })?
+            .into();
+        Ok(Self { store, first_report, incarnation, starts, directory, note, is_admitted, scheduler, log })
     }
 
     /// What the scheduler is told.
@@ -229,7 +234,10 @@ impl Registration {
     /// failures; the step may be taken then or not, and the next report finds out.
     pub(super) async fn step(&self, newest: u64) -> Result<(), SchedulerError> {
         let (this, next) = (self.clone(), self.store().incarnation + 1);
-        let note = move || if this.starts.are_there() { this.note(next, newest).map(|()| true) } else { Ok(false) };
+        let note = move || match this.starts.are_there() && !this.directory.is_gone() {
+            true => this.note(next, newest).map(|()| true),
+            false => Ok(false),
+        };
         let noted = tokio::task::spawn_blocking(note).await.map_err(|e| unnoted(&e))?;
         if !noted.map_err(|e| unnoted(&e))? {
             let (id, folder) = (self.store.id, &self.store.deploy_path);

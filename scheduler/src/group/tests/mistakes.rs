@@ -15,6 +15,7 @@ use super::clients::Clients;
 use super::faults::{disturb, heal};
 use super::members::ask_somebody;
 use super::world::{CLUSTER_ID, World, record, seed_count};
+use crate::group::transfer::Obstacle;
 use crate::group::{Identity, Progress, Refused, identity, join};
 
 /// After this time with writes, every member has stored that the others are past a backup.
@@ -278,6 +279,7 @@ fn an_outdated_member_never_votes_again() {
     restart_on(world, 2, snapshot);
     world.run_until("the report", 1_000, |world| is_reported_outdated(world, 2));
     assert!(world.member(1).unwrap().stop_obstacle(&[]).unwrap().unwrap().contains("outdated"));
+    assert_eq!(world.drive(1, |member| member.transfer_leadership(2)), Some(Err(Obstacle::Outdated(2))));
     world.crash(1, u64::MAX / 2);
     world.crash(2, 0);
     world.start(2);

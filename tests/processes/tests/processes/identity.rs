@@ -273,6 +273,19 @@ async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
+async fn a_store_whose_directory_is_replaced_by_a_copy_exits() {
+    let mut cluster = Cluster::start_with(options()).await;
+    let [directory, copy, away] = ["", "copy", "away"].map(|name| cluster.data_dir(1).with_extension(name));
+    std::fs::create_dir(&copy).expect("create a directory");
+    std::fs::copy(directory.join("STARTS"), copy.join("STARTS")).expect("copy the record of starts");
+    std::fs::rename(&directory, away).expect("move the directory away");
+    std::fs::rename(copy, &directory).expect("put the copy in its place");
+    assert_eq!(cluster.wait_store_end(1).await.code(), Some(1));
+    assert!(cluster.store_log(1).contains("was removed or replaced while store"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
 async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
     let mut cluster = Cluster::start_with(options()).await;
     let client = cluster.raw_client().await;
