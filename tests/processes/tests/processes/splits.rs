@@ -116,7 +116,8 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn a_split_takes_as_many_keys_as_client_go_sends_and_more_are_refused_for_good() {
-    let cluster = Cluster::start_with(Options::default().stores(1)).await;
+    let options = Options::default().stores(1).scheduler_args(vec!["--max-replicas=1".to_owned()]);
+    let cluster = Cluster::start_with(options).await;
     let client = cluster.client().await;
     let request =
         |count| SplitRegionRequest { split_keys: (0..count).map(|it| key(it).into()).collect(), ..Default::default() };
