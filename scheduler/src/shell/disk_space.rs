@@ -20,8 +20,6 @@ pub(super) async fn keep_measuring<E: Engine>(replica: Arc<Replica<E>>, database
         let held = database.clone();
         match tokio::task::spawn_blocking(move || (held.is_gone(), FreeSpace::of(held.path()))).await {
             Ok((true, _)) => {
-                // Closing the engine would delete files of the directory that has taken its place.
-                std::mem::forget(replica.engine.clone());
                 let path = database.path().display();
                 let message = format!("{path} was removed or replaced while the scheduler was running");
                 return replica.report_error(&storage::Error::Io { message });

@@ -65,7 +65,7 @@ async fn start(config: Config, extra: ExtraOptions, logger: Logger) -> Result<()
     };
     let mut data_dir = DataDir::open(&config.data_dir)?;
     info!(logger, "data directory opened"; "path" => %config.data_dir.display(), "new" => data_dir.is_new());
-    let database = Some(Arc::new(program::OpenDirectory::open(&data_dir.database())?));
+    let database = Some(Arc::new(program::OpenDirectory::open(&data_dir.database(), data_dir.engine.clone())?));
     let extra = ExtraOptions { database, accepts_loss: data_dir.accepts_loss(), ..extra };
     let options = ServeOptions {
         identity: Identity { name: config.name, advertise_addr },

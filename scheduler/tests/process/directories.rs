@@ -117,19 +117,25 @@ async fn a_scheduler_whose_directory_is_deleted_exits() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=placement"]
 async fn a_scheduler_whose_directory_is_replaced_exits_and_leaves_the_copy_intact() {
-    let mut group = Group::prepare(Vec::new());
-    let (directory, backup, address) = (group.data_dir(0), group.data_dir(9), group.addresses[0].clone());
-    group.run(0);
-    put(&address, "old").await;
-    assert!(group.terminate(0).success());
-    copy(&directory, &backup);
-    group.run(0);
-    put(&address, "new").await;
-    std::fs::rename(&directory, group.data_dir(8)).unwrap();
-    std::fs::rename(&backup, &directory).unwrap();
-    assert_eq!(group.wait_for_exit(0).await.code(), Some(1));
-    group.run(0);
-    assert_eq!(wait_until("read", async || get(&address, false).await?.ok()).await, "old");
+    for is_stopped_at_once in [false, true] {
+        let mut group = Group::prepare(Vec::new());
+        let (directory, backup, address) = (group.data_dir(0), group.data_dir(9), group.addresses[0].clone());
+        group.run(0);
+        put(&address, "old").await;
+        assert!(group.terminate(0).success());
+        copy(&directory, &backup);
+        group.run(0);
+        put(&address, "new").await;
+        std::fs::rename(&directory, group.data_dir(8)).unwrap();
+        std::fs::rename(&backup, &directory).unwrap();
+        if is_stopped_at_once {
+            group.terminate(0);
+        } else {
+            assert_eq!(group.wait_for_exit(0).await.code(), Some(1));
+        }
+        group.run(0);
+        assert_eq!(wait_until("read", async || get(&address, false).await?.ok()).await, "old");
+    }
 }
 
 /// The fixture has a stopped group. Scheduler 0 has the newest value, and the other two are marked as outdated.

@@ -96,6 +96,10 @@ impl Registration {
         let starts = Starts::of(&config.storage.data_dir);
         check_age_of(engines, &starts, ident.store_id)?;
         let first_report = super::features::first_report(ident.store_id, &engines.kv);
+        let path = &config.storage.data_dir;
+        let directory = program::OpenDirectory::open(path, engines.clone())
+            .map_err(|error| Error::DataDir { path: path.clone(), reason: error.to_string() })?
+            .into();
         let engines = engines.clone();
         let note = Arc::new(move |start: u64| {
             let record = |cf| {
@@ -108,10 +112,6 @@ impl Registration {
         });
         let incarnation = Arc::new(AtomicU64::new(incarnation));
         let (is_admitted, scheduler, log) = (Arc::default(), scheduler.clone(), log.clone());
-        let path = &config.storage.data_dir;
-        let directory = program::OpenDirectory::open(path)
-            .map_err(|error| Error::DataDir { path: path.clone(), reason: error.to_string() })?
-            .into();
         Ok(Self { store, first_report, incarnation, starts, directory, note, is_admitted, scheduler, log })
     }
 
