@@ -13,6 +13,7 @@
 //! | kv, `raft` | `07` | `recoverypb.GcState`, without the safe points |
 //! | kv, `raft` | `08` region id | `extpb.SessionSummary` |
 //! | kv, `raft` | `08` region id, session id | `extpb.Session` |
+//! | raft, `default` | `09` region id | the marks of `ext::recovery::lost_state` |
 //!
 //! Ids and indexes are 8 bytes, big endian, so that their order is the order of the keys.
 
@@ -25,6 +26,7 @@ const SNAPSHOT: u8 = 0x04;
 const START: u8 = 0x05;
 pub(crate) const SAFE_POINT: u8 = 0x06;
 pub(crate) const SESSIONS: u8 = 0x08;
+const LOST_STATE: u8 = 0x09;
 
 /// Key of the store's copy of the GC barriers, in the kv engine.
 pub(crate) const GC_STATE: &[u8] = &[0x07];
@@ -78,6 +80,11 @@ pub fn snapshot_raft_state(region_id: u64) -> Vec<u8> {
 /// Key of a region's `RaftLocalState` in the raft engine.
 pub fn raft_state(region_id: u64) -> Vec<u8> {
     with_region(STATE, region_id)
+}
+
+/// Key of a region's evidence that a disk has an older state, in the raft engine.
+pub(crate) fn lost_state(region_id: u64) -> Vec<u8> {
+    with_region(LOST_STATE, region_id)
 }
 
 /// Key of a log entry in the raft engine.

@@ -135,5 +135,6 @@ pub(crate) fn clear_log(batch: &mut WriteBatch, region_id: u64) {
 /// Removes the log and the raft state of a region.
 pub(crate) fn clear_region(batch: &mut WriteBatch, region_id: u64) {
     batch.delete(Cf::Default, keys::raft_state(region_id));
+    batch.delete(Cf::Default, keys::lost_state(region_id));
     clear_log(batch, region_id);
 }

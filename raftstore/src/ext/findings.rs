@@ -35,8 +35,9 @@ impl SharedFindings {
 
 impl<E: Engine> Peer<E> {
     /// Called at every tick.
-    pub(in crate::ext) fn report_divergence(&self) {
-        if self.node.raft.conflicts_with_leader() {
+    pub(in crate::ext) fn report_divergence(&mut self) {
+        self.check_divergence();
+        if self.has_diverged() {
             self.context.meta.ext.findings.lock().diverged.insert(self.region.id);
         }
     }

@@ -7,7 +7,10 @@ use proto::{
 };
 use raftstore::{
     Config, Engines,
-    ext::recovery::{begin_new_log, check_new_log},
+    ext::{
+        health::HealthReporter,
+        recovery::{begin_new_log, check_new_log},
+    },
     keys,
     store::Layout,
 };
@@ -214,13 +217,60 @@ fn a_replica_that_has_forgotten_entries_neither_votes_nor_stays() {
     cluster.isolated.insert(leader);
     cluster.tick(200);
     assert_eq!(cluster.leader(), None, "neither of them may be elected");
+    cluster.crash(set_back, 0);
+    cluster.start(set_back);
+    cluster.tick(200);
+    assert_eq!(cluster.leader(), None, "a restart changes nothing");
+    assert_eq!(reported(&cluster, set_back), [cluster.regions[0].id]);
     cluster.isolated.clear();
     cluster.elect(None);
     assert!(cluster.must_get("k9").unwrap().starts_with(b"only two"));
     cluster.tick(5);
+    let marks = [&[9][..], &cluster.regions[0].id.to_be_bytes()].concat();
+    assert!(cluster.store(set_back).engines.raft.get(Cf::Default, &marks).unwrap().is_some());
     replace(&mut cluster, set_back);
     cluster.tick(1);
     assert_eq!(reported(&cluster, set_back), [0; 0]);
+    assert_eq!(cluster.store(set_back).engines.raft.get(Cf::Default, &marks).unwrap(), None);
+}
+
+#[test]
+fn no_snapshot_replaces_the_only_copy_of_a_write() {
+    let config = Config { log_gc_ticks: 5, log_gc_threshold: 10, log_gc_count_limit: 30, ..Config::default() };
+    let mut cluster = Cluster::with_config(Layout::default(), config);
+    let intact = cluster.elect(None);
+    cluster.must_put("early", "v");
+    cluster.tick(3);
+    let copies = [intact % 3 + 1, (intact + 1) % 3 + 1].map(|store| {
+        let engines = &cluster.store(store).engines;
+        (store, Engines { kv: engines.kv.copied(), raft: engines.raft.copied() })
+    });
+    cluster.must_put("only", "v");
+    cluster.isolated.insert(intact);
+    for (store, older) in copies {
+        cluster.crash(store, 100);
+        cluster.store(store).engines = older;
+        cluster.start(store);
+    }
+    cluster.elect(Some(intact));
+    cluster.isolated.clear();
+    cluster.tick(5);
+    // After a restart, the leader has only a snapshot for it, which shows no conflict.
+    cluster.isolated.insert(intact);
+    cluster.crash(intact, 0);
+    cluster.start(intact);
+    for i in 0..60 {
+        cluster.must_put(&format!("k{i}"), "v");
+        cluster.tick(1);
+    }
+    cluster.isolated.clear();
+    cluster.tick(100);
+    let store = cluster.store(intact);
+    assert!(store.engines.kv.get(Cf::Raw, b"only").unwrap().is_some());
+    let router = &store.parts.as_ref().unwrap().router;
+    assert!(router.metrics().snapshots_refused.get() > 0);
+    let report = HealthReporter::new(intact).replicas(router, &Default::default());
+    assert_eq!(report.diverged, [cluster.regions[0].id]);
 }
 
 /// Starts a store that is down with a new log.

@@ -196,7 +196,7 @@ impl<E: Engine> Member<E> {
             return self.record_status(message);
         }
         // A snapshot would replace the last copy of the entries that the leader lacks.
-        if self.is_outdated() || (kind == MessageType::MsgSnapshot && self.node.raft.conflicts_with_leader()) {
+        if self.is_outdated() || (kind == MessageType::MsgSnapshot && self.has_diverged()) {
             return;
         }
         // They would pile up in memory. The leader sends them again.
@@ -205,6 +205,7 @@ impl<E: Engine> Member<E> {
         }
         // What cannot be used is ignored.
         drop(self.node.step(message));
+        self.check_for_divergence();
         let raft = &self.node.raft;
         match kind {
             _ if term != raft.term() => {}

@@ -36,6 +36,9 @@ pub(super) struct Acknowledged {
     /// An index that this member has acknowledged and lost, or 0.
     #[prost(uint64, tag = "2")]
     lost: u64,
+    /// This member's commit index when a leader turned out to lack committed entries.
+    #[prost(uint64, tag = "3")]
+    diverged_at: u64,
 }
 
 /// See the module.
@@ -75,10 +78,19 @@ impl<E: Engine> Member<E> {
         self.witness.acknowledged.lost > 0
     }
 
-    /// Whether the leader lacks entries that are committed here. The second leader of a term is outdated instead, and
-    /// learns that from this member's messages.
+    /// Whether a leader has lacked entries that are committed here, and none has continued them since.
     pub(super) fn has_diverged(&self) -> bool {
-        self.node.raft.conflicts_with_leader() && !self.node.raft.is_leader()
+        self.witness.acknowledged.diverged_at >= self.node.raft.committed().max(1) && !self.node.raft.is_leader()
+    }
+
+    /// Keeps Raft's evidence of a conflict, which a new term or a restart would end. The second leader of a term is
+    /// outdated instead, and learns that from this member's messages.
+    pub(super) fn check_for_divergence(&mut self) {
+        let raft = &self.node.raft;
+        if raft.conflicts_with_leader() && !raft.is_leader() && !self.has_diverged() {
+            self.witness.acknowledged.diverged_at = raft.committed();
+            self.sync_acknowledged();
+        }
     }
 
     pub(crate) fn outdated_error(&self) -> Option<storage::Error> {

@@ -197,7 +197,7 @@ impl<E: Engine> Peer<E> {
             deferred_reads,
             drain: _,
             is_corrupted: _,
-            acknowledged: _,
+            marks: _,
             merges: _,
             redirects: _,
             unsplittable: _,
@@ -232,6 +232,7 @@ impl<E: Engine> Peer<E> {
             && !self.log_gc.is_deleting()
             && !self.must_drain()
             && !self.has_lost_entries()
+            && !self.has_diverged()
             && !self.is_frozen()
             && !self.is_cut_off_leader()
             && self.faster_voters().is_empty()

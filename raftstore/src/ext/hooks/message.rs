@@ -75,8 +75,9 @@ pub(crate) fn on_raft_message<E: Engine>(peer: &mut Peer<E>, message: &mut RaftM
 /// Returns whether raft-core gets a message.
 pub(crate) fn before_step<E: Engine>(peer: &mut Peer<E>, message: &mut eraftpb::Message) -> bool {
     peer.check_lost_entries(message);
+    peer.check_divergence();
     if peer.abstains_from(message) {
-        debug!(peer.logger, "corrupted replica ignored an election message";
+        debug!(peer.logger, "corrupted or diverged replica ignored a message";
             "type" => message.msg_type().as_str_name());
         return false;
     }

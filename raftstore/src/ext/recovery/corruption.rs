@@ -6,15 +6,10 @@
 //! - The replica ignores `MsgTimeoutNow`. Healthy voters elect it only if no other log is as up to date.
 //! - It still votes and appends, because its log is intact and the quorum may need it.
 //!
-//! A disk that was restored to an older state has lost acknowledged entries. A heartbeat reveals that
-//! ([`raft_core::Raft::lost_entries`]). Such a replica neither votes nor campaigns: it could elect a leader that lacks
-//! committed entries.
-//!
 //! Owner: the peer. None of this is persisted; after a restart, the next read finds the corruption again.
 
 use std::collections::BTreeSet;
 
-use proto::eraftpb::{Message, MessageType};
 use slog::{error, info};
 use storage::Engine;
 
@@ -36,35 +31,6 @@ impl<E: Engine> Peer<E> {
         if std::mem::take(&mut self.ext.is_corrupted) {
             info!(self.logger, "a snapshot replaced the corrupted data");
             self.node.set_priority(0);
-        }
-    }
-
-    /// Compares what the leader knows of this replica's log with the log.
-    pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
-        let last = self.node.raft.last_index();
-        if let Some(index) = self.node.raft.lost_entries(message) {
-            // A log that is long enough may end with entries that the leader has replaced.
-            self.ext.acknowledged = self.ext.acknowledged.max(index).max(last + 1);
-            let what = format!("index {index} was acknowledged, but the log lacks it: the disk has an older state");
-            on_corruption(self, 0, &what);
-        }
-        // Nothing here can be committed by that.
-        if message.msg_type() == MessageType::MsgHeartbeat && self.has_lost_entries() {
-            message.commit = 0;
-        }
-    }
-
-    /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.
-    pub(in crate::ext) fn has_lost_entries(&self) -> bool {
-        self.ext.acknowledged > self.node.raft.last_index()
-    }
-
-    /// Whether a corrupted replica must ignore this election message.
-    pub(in crate::ext) fn abstains_from(&self, message: &Message) -> bool {
-        match message.msg_type() {
-            MessageType::MsgTimeoutNow => self.ext.is_corrupted,
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => self.has_lost_entries(),
-            _ => false,
         }
     }
 

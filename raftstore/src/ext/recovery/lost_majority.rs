@@ -177,7 +177,7 @@ impl<E: Engine> Peer<E> {
                     self.node.exclude_lost_members(&lost, losses_known(newest));
                     self.node.rewrite_uncommitted(rewritten);
                     // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
-                    self.ext.acknowledged = 0;
+                    self.accept_lost_entries();
                 }
             }
             _ => self.ext.losses.confirmed = Some((now, lost)),

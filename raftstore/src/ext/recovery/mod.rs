@@ -3,6 +3,7 @@
 //! | Fault | Modules |
 //! |---|---|
 //! | A replica's data is corrupted | `corruption`, `unavailable`, [`repair`] |
+//! | A disk was restored to an older state | `lost_state` |
 //! | A store has lost its Raft log | `new_log` |
 //! | Other stores may have the same damage | [`clearance`], [`reinstate`], `held_ranges` |
 //! | Most replicas have lost their logs | `salvage` |
@@ -17,6 +18,7 @@ pub(super) mod held_ranges;
 mod last_copies;
 pub(crate) mod lookup;
 pub(super) mod lost_majority;
+pub(super) mod lost_state;
 pub(super) mod new_log;
 mod pending_removal;
 pub mod quarantine;
@@ -36,6 +38,7 @@ pub(crate) use held_ranges::after_load;
 pub(crate) use last_copies::{last_copies, quarantine_last_copies};
 pub(crate) use lookup::on_lookup;
 pub(crate) use lost_majority::{exempts_conf_change, recount_lost_members, remove_lost_member, update_lost_members};
+pub(crate) use lost_state::load_marks;
 pub(crate) use new_log::copy_uninitialized_vote;
 pub use new_log::{begin_new_log, check_new_log};
 pub use split::{losses_known, with_unseen_version};

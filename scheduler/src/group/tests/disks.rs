@@ -188,6 +188,20 @@ fn a_member_with_entries_that_the_leader_has_lost_is_named_until_it_is_replaced(
     let member = world.member(leader(&world).unwrap()).unwrap();
     assert_eq!([1, 2, 3].map(|id| member.status_of(id).has_diverged), [false, false, true]);
 
+    // After a restart, the leader has only a snapshot for it, which shows no conflict.
+    let kept = world.member(3).unwrap().view().applied;
+    world.cut_off.insert(3);
+    world.crash(3, 0);
+    let id = leader(&world).unwrap();
+    world.run_until("a compacted log", 60_000, |world| {
+        (0..50).for_each(|_| _ = write(world));
+        world.member(id).unwrap().node.raft.first_index() > kept + 1
+    });
+    world.cut_off.clear();
+    world.run_for(5_000);
+    let member = world.member(leader(&world).unwrap()).unwrap();
+    assert!(member.status_of(3).has_diverged && world.member(3).unwrap().view().applied <= kept);
+
     let replacement = proto::pdpb::Member { member_id: 9, ..member.view().members[&3].clone() };
     world.crash(3, 1_000_000);
     world.add_empty(9);

@@ -1,0 +1,106 @@
+//! Acts on raft-core's evidence that a disk was restored to an older state.
+//!
+//! - If it is this store's disk, the replica has lost acknowledged entries. It neither votes nor campaigns, because it
+//!   could elect a leader that lacks committed entries. The scheduler replaces it as a corrupted replica.
+//! - If it is the others' disks, the replica has diverged. It accepts no snapshot, because it may hold the only copy of
+//!   acknowledged writes. Health reports it.
+//!
+//! Owner: the peer. Invariant: both marks survive a restart, because the evidence may never come again. A mark names an
+//! index, and so ends without a write when the log passes it.
+
+use prost::Message as _;
+use proto::eraftpb::{Message, MessageType};
+use slog::error;
+use storage::{Cf, Durability, Engine, WriteBatch};
+
+use super::on_corruption;
+use crate::{error::Result, keys, peer::Peer, records::read};
+
+/// The record of a region in the Raft engine. It is deleted with the log.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(in crate::ext) struct Marks {
+    /// The highest index that the peer has acknowledged and then turned out not to have.
+    #[prost(uint64, tag = "1")]
+    lost: u64,
+    /// The peer's commit index when a leader turned out to lack committed entries.
+    #[prost(uint64, tag = "2")]
+    diverged_at: u64,
+}
+
+/// Gives a peer that the store has loaded the marks of its earlier run.
+pub(crate) fn load_marks<E: Engine>(peer: &mut Peer<E>) -> Result<()> {
+    let key = keys::lost_state(peer.region.id);
+    peer.ext.marks = read(&peer.context.engines.raft, Cf::Default, &key)?.unwrap_or_default();
+    peer.report_lost_entries();
+    Ok(())
+}
+
+impl<E: Engine> Peer<E> {
+    /// Compares what the leader knows of this replica's log with the log.
+    pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
+        if let Some(index) = self.node.raft.lost_entries(message) {
+            // A log that is long enough may end with entries that the leader has replaced.
+            let lost = self.ext.marks.lost.max(index).max(self.node.raft.last_index() + 1);
+            self.set_marks(Marks { lost, ..self.ext.marks });
+            self.report_lost_entries();
+        }
+        // Nothing here can be committed by that.
+        if message.msg_type() == MessageType::MsgHeartbeat && self.has_lost_entries() {
+            message.commit = 0;
+        }
+    }
+
+    /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.
+    pub(in crate::ext) fn has_lost_entries(&self) -> bool {
+        self.ext.marks.lost > self.node.raft.last_index()
+    }
+
+    /// Lets the peer vote again, although it has lost entries.
+    pub(super) fn accept_lost_entries(&mut self) {
+        self.set_marks(Marks { lost: 0, ..self.ext.marks });
+    }
+
+    fn report_lost_entries(&mut self) {
+        if self.has_lost_entries() {
+            let index = self.ext.marks.lost;
+            let what = format!("index {index} was acknowledged, but the log lacks it: the disk has an older state");
+            on_corruption(self, 0, &what);
+        }
+    }
+
+    /// Keeps raft-core's evidence of a conflict, which ends with the term.
+    pub(in crate::ext) fn check_divergence(&mut self) {
+        if self.node.raft.conflicts_with_leader() {
+            self.set_marks(Marks { diverged_at: self.node.raft.committed(), ..self.ext.marks });
+        }
+    }
+
+    /// Whether a leader has lacked entries that are committed here, and none has continued them since.
+    pub(in crate::ext) fn has_diverged(&self) -> bool {
+        self.ext.marks.diverged_at >= self.node.raft.committed().max(1)
+    }
+
+    /// Whether the replica must ignore this message because of a mark, or because it is corrupted.
+    pub(in crate::ext) fn abstains_from(&self, message: &Message) -> bool {
+        match message.msg_type() {
+            MessageType::MsgTimeoutNow => self.ext.is_corrupted,
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => self.has_lost_entries(),
+            MessageType::MsgSnapshot => self.has_diverged(),
+            _ => false,
+        }
+    }
+
+    /// Syncs on the poller's thread: a mark is rare, and the next message may already depend on it.
+    fn set_marks(&mut self, marks: Marks) {
+        // An uninitialised peer has no log that a mark could describe, or be deleted with.
+        if std::mem::replace(&mut self.ext.marks, marks) == marks || !self.is_initialized() {
+            return;
+        }
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, keys::lost_state(self.region.id), marks.encode_to_vec());
+        if let Err(error) = self.context.engines.raft.write(batch, Durability::Sync) {
+            // The mark holds until the store exits, which the log writer's next failure causes.
+            error!(self.logger, "cannot record that a disk has an older state"; "error" => %error);
+        }
+    }
+}
