@@ -10,7 +10,7 @@ use crate::state::{Cluster, Error, Result};
 impl<E: Engine> Cluster<E> {
     /// The external timestamp, or 0 if none has been set.
     pub fn external_timestamp(&self) -> Result<u64> {
-        Ok(self.records.load_u64(EXTERNAL_TS)?.unwrap_or(0))
+        Ok(self.ext.external_ts)
     }
 
     /// Raises the external timestamp, durably. `newest` is a timestamp that the oracle has just issued.
@@ -30,6 +30,8 @@ impl<E: Engine> Cluster<E> {
                 "the external timestamp {timestamp} must be greater than the current one, {current}"
             )));
         }
-        self.records.commit_u64(EXTERNAL_TS, timestamp)
+        self.records.commit_u64(EXTERNAL_TS, timestamp)?;
+        self.ext.external_ts = timestamp;
+        Ok(())
     }
 }

@@ -53,12 +53,13 @@ mod stalls;
 use proto::operatorpb::Schedule;
 use storage::Engine;
 
-use crate::state::records::Records;
+use crate::state::records::{EXTERNAL_TS, Records};
 use crate::state::{RegionTree, Result};
 
 /// The state of all extensions. The fields are private, so the core cannot depend on them.
 pub(crate) struct Extensions {
     clocks: clocks::ClockVote,
+    external_ts: u64,
     features: features::Features,
     keyspaces: keyspaces::Keyspaces,
     monitor: health::Monitor,
@@ -76,6 +77,7 @@ impl Extensions {
     pub(crate) fn load<E: Engine>(records: &Records<E>, regions: &RegionTree, schedule: &Schedule) -> Result<Self> {
         Ok(Self {
             clocks: clocks::ClockVote::default(),
+            external_ts: records.load_u64(EXTERNAL_TS)?.unwrap_or(0),
             features: features::Features::load(records)?,
             keyspaces: keyspaces::Keyspaces::load(records, regions)?,
             monitor: health::Monitor::new(regions),

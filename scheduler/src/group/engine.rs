@@ -53,7 +53,6 @@ pub(crate) fn unavailable(message: &str) -> Error {
 }
 
 /// The error for a write that is in the log, and that this leader or the next may still commit.
-#[cfg(feature = "shell")]
 pub(crate) fn undetermined(cause: &Error) -> Error {
     let cause = if let Error::Region(refusal) = cause { refusal.message.clone() } else { cause.to_string() };
     let message = format!("result undetermined: the request may or may not have been applied ({cause})");

@@ -34,8 +34,8 @@ use crate::state::records::{MEMBERS, Records};
 /// Where a write stands in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    index: u64,
-    term: u64,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
 }
 
 /// What others may know of a member at one moment.

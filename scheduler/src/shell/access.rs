@@ -1,12 +1,14 @@
 //! How requests get at the state of a session, and which of them wait for a commit.
 //!
-//! Requests on the [`Cluster`] take turns, and a turn lasts until its writes are committed. Lookups take no turn, only
-//! the state's mutex. The writes of normal operation, ids and safe points, release that mutex before they wait.
+//! Requests on the [`Cluster`] take turns. The writes of normal operation, ids and safe points, end their turn before
+//! they wait, and so share commits. Other turns may have effects outside the state: they begin when those writes are
+//! committed, and last until their own rare writes are. Lookups take no turn, only the state's mutex.
 //!
 //! Owner: the [`Node`]. Invariants: no response depends on a synced write that is not committed, and every wait for a
 //! mutex is bounded.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -20,7 +22,9 @@ use crate::state::{Error, Result};
 
 /// How long a request waits for those before it.
 pub(super) const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The error after that time.
+/// A wait that is cheaper than giving the thread's tasks to another one.
+const BRIEF_WAIT: Duration = Duration::from_micros(500);
+/// The error after [`QUEUE_TIMEOUT`].
 pub(super) const BUSY: &str =
     "the scheduler is busy: earlier requests wait for a disk; retry, and run `tinykv-ctl health`";
 
@@ -36,29 +40,40 @@ pub(super) struct SharedCluster<E: Engine> {
 
 impl<E: Engine> SharedCluster<E> {
     pub(super) fn new(replica: Arc<Replica<E>>) -> Self {
-        let proposer = Arc::new(Deferring { replica, deferred: Mutex::default() });
+        let proposer = Arc::new(Deferring { replica, is_deferring: AtomicBool::new(false), last: Mutex::default() });
         Self { turn: Mutex::default(), state: Mutex::default(), proposer }
     }
 }
 
-/// A proposer that can leave the wait for a commit to the end of the turn.
+/// A proposer that can leave the wait for a commit until after the turn.
 struct Deferring<E: Engine> {
     replica: Arc<Replica<E>>,
-    /// While it does: the proposals to wait for, with their session.
-    deferred: Mutex<Option<Vec<(u64, Position)>>>,
+    /// Each turn sets it.
+    is_deferring: AtomicBool,
+    /// The last deferred proposal and its session, until a request has seen its outcome.
+    last: Mutex<Option<(u64, Position)>>,
 }
 
 impl<E: Engine> Deferring<E> {
-    fn finish(&self) -> storage::Result<()> {
-        let deferred = self.deferred.lock().take();
-        deferred.into_iter().flatten().try_for_each(|(session, position)| self.replica.await_applied(session, position))
+    fn last_of(&self, session: u64) -> Option<(u64, Position)> {
+        self.last.lock().filter(|(of, _)| *of == session)
+    }
+
+    /// Waits for a deferred proposal, and with it for all earlier ones.
+    fn finish(&self, proposal: Option<(u64, Position)>) -> storage::Result<()> {
+        let Some((session, position)) = proposal else { return Ok(()) };
+        // After an error the session is over.
+        self.replica.await_applied(session, position)?;
+        self.last.lock().take_if(|last| *last == (session, position));
+        Ok(())
     }
 }
 
 impl<E: Engine> Proposer for Deferring<E> {
     fn commit(&self, session: u64, changes: WriteBatch, durability: Durability) -> storage::Result<()> {
-        if let (Some(deferred), Durability::Sync) = (&mut *self.deferred.lock(), durability) {
-            deferred.push((session, self.replica.propose(session, changes)?));
+        if durability == Durability::Sync && self.is_deferring.load(Ordering::Relaxed) {
+            let position = self.replica.propose(session, changes)?;
+            *self.last.lock() = Some((session, position));
             return Ok(());
         }
         self.replica.commit(session, changes, durability)
@@ -71,18 +86,21 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// Those of the call; [`Error::Storage`] with a region error if this scheduler does not lead or is busy.
     pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
-        let (_turn, mut cluster) = self.take_turn()?;
-        call(&mut cluster)
+        let (session, _turn) = self.take_turn(false)?;
+        let proposer = &self.cluster.proposer;
+        // The call has not run, so its outcome is known.
+        proposer.finish(proposer.last_of(session)).map_err(|_| not_leading())?;
+        call(&mut *self.lock_cluster(session)?)
     }
 
-    /// Like [`Node::with_cluster`], but lookups proceed while the call's writes are committed. The call must not change
-    /// what lookups read, read its own writes from the engine, or have an effect outside the state.
+    /// Like [`Node::with_cluster`], but lookups and other such calls proceed while its writes are committed. The call
+    /// must not change what lookups read, read a record from the engine, or have an effect outside the state.
     pub(crate) fn with_deferred_commit<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
-        let (_turn, mut cluster) = self.take_turn()?;
-        *self.cluster.proposer.deferred.lock() = Some(Vec::new());
-        let result = call(&mut cluster);
-        drop(cluster);
-        self.cluster.proposer.finish()?;
+        let (session, turn) = self.take_turn(true)?;
+        let result = call(&mut *self.lock_cluster(session)?);
+        let last = self.cluster.proposer.last_of(session);
+        drop(turn);
+        self.cluster.proposer.finish(last)?;
         result
     }
 
@@ -91,12 +109,11 @@ impl<E: Engine> Node<E> {
         call(&mut *self.lock_cluster(self.replica.session()?)?)
     }
 
-    fn take_turn(&self) -> Result<(MutexGuard<'_, ()>, MappedMutexGuard<'_, Cluster<E>>)> {
+    fn take_turn(&self, is_deferring: bool) -> Result<(u64, MutexGuard<'_, ()>)> {
         let session = self.replica.session()?;
         let turn = lock(&self.cluster.turn, QUEUE_TIMEOUT)?;
-        // The previous turn may have ended in a panic.
-        self.cluster.proposer.finish()?;
-        Ok((turn, self.lock_cluster(session)?))
+        self.cluster.proposer.is_deferring.store(is_deferring, Ordering::Relaxed);
+        Ok((session, turn))
     }
 
     fn lock_cluster(&self, session: u64) -> Result<MappedMutexGuard<'_, Cluster<E>>> {
@@ -153,7 +170,7 @@ impl<E: Engine> Node<E> {
 
 pub(super) fn lock<T>(mutex: &Mutex<T>, timeout: Duration) -> storage::Result<MutexGuard<'_, T>> {
     mutex
-        .try_lock()
+        .try_lock_for(BRIEF_WAIT)
         .or_else(|| blocking(|| mutex.try_lock_for(timeout)))
         .ok_or_else(|| storage::Error::server_is_busy(BUSY))
 }

@@ -38,9 +38,9 @@ pub(crate) enum Lane {
     Timestamps,
     /// Pings, lease renewals and other requests that need at most a session.
     Liveness,
-    /// All users of the etcd state. In a separate lane, only a few readers would pass between two commits.
+    /// All users of the etcd state. A write leaves the lane before it waits for its commit.
     Etcd,
-    /// The exception: requests for the cluster's own etcd keys.
+    /// The exception: requests for the cluster's own etcd keys, and the expiry of leases.
     ReservedKeys,
     SerializableReads,
 }
@@ -55,7 +55,7 @@ impl Lane {
             | ("etcdserverpb.KV" | "etcdserverpb.Watch" | "meta_storagepb.MetaStorage", _) => return None,
             ("etcdserverpb.Cluster" | "etcdserverpb.Maintenance" | "etcdserverpb.Auth", _)
             | (_, "GetMembers" | "GetClusterInfo" | "GetTime" | "LeaseKeepAlive") => Self::Liveness,
-            ("etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => Self::Etcd,
+            ("etcdserverpb.Lease" | "v3lockpb.Lock" | "v3electionpb.Election", _) => return None,
             (_, "Tso") => Self::Timestamps,
             (_, "GetHealth") => Self::Health,
             (_, "CanStop" | "CheckReady") => Self::RegionScans,
@@ -88,8 +88,8 @@ pub(crate) struct Lanes([Semaphore; Lane::SerializableReads as usize + 1]);
 impl Default for Lanes {
     fn default() -> Self {
         let mut permits = [32; _];
-        // The cluster's own requests may wait for one commit or scan per permit of these.
-        for lane in [Lane::Clients, Lane::Holds, Lane::RegionScans, Lane::Operators, Lane::Etcd] {
+        // The cluster's own requests may wait for one commit, scan or large request per permit of these.
+        for lane in [Lane::Clients, Lane::RegionScans, Lane::Operators, Lane::Etcd] {
             permits[lane as usize] = 4;
         }
         Self(permits.map(Semaphore::new))

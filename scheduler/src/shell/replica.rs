@@ -15,7 +15,7 @@ use raft_core::eraftpb::Message;
 use slog::{Logger, error};
 use storage::{Durability, Engine, WriteBatch};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::clock::Clock;
 use super::transport::{Reports, Transport};
@@ -40,6 +40,8 @@ pub(crate) struct Replica<E: Engine> {
     member: Mutex<Member<E>>,
     /// Rung whenever the member has done something.
     changed: Condvar,
+    /// Wakes the one task that polls its proposals, when their outcomes may have changed.
+    pub(crate) progress: Notify,
     /// Wakes the thread that writes.
     has_write: Condvar,
     /// Wakes the thread that builds snapshots.
@@ -74,6 +76,7 @@ impl<E: Engine> Replica<E> {
             engine,
             member: Mutex::new(member),
             changed: Condvar::new(),
+            progress: Notify::new(),
             has_write: Condvar::new(),
             needs_snapshot: Condvar::new(),
             is_stopping: AtomicBool::new(false),
@@ -220,7 +223,12 @@ impl<E: Engine> Replica<E> {
         if !Arc::ptr_eq(&view.members, &self.view.borrow().members) {
             self.transport.know(view.members.values());
         }
+        let standing = |view: &View| (view.applied, view.leads, view.term, view.failure.is_some());
+        let has_progress = standing(&view) != standing(&self.view.borrow());
         publish(&self.view, view);
+        if has_progress {
+            self.progress.notify_one();
+        }
         self.changed.notify_all();
     }
 
@@ -259,17 +267,32 @@ impl<E: Engine> Replica<E> {
     /// # Errors
     /// The outcome is unknown. The session is over then.
     pub(crate) fn await_applied(&self, session: u64, position: Position) -> storage::Result<()> {
-        let outcome = self.wait_for(|member| {
-            if member.outcome(position)? {
-                return Some(Ok(()));
-            }
-            if self.current_session() == Some(session) {
-                member.end_session();
-                self.advance(member);
-            }
-            Some(Err(member.write_failure().unwrap_or_else(not_leading)))
-        });
-        outcome.map_err(|cause| undetermined(&cause))
+        self.wait_for(|member| self.outcome(member, session, position)).map_err(|cause| undetermined(&cause))
+    }
+
+    /// [`Self::await_applied`] without the wait. An error is the cause of the unknown outcome.
+    pub(crate) fn poll_applied(&self, session: u64, position: Position) -> Option<storage::Result<()>> {
+        self.outcome(&mut self.lock(), session, position)
+    }
+
+    fn outcome(&self, member: &mut Member<E>, session: u64, position: Position) -> Option<storage::Result<()>> {
+        if member.outcome(position)? {
+            return Some(Ok(()));
+        }
+        self.end_session_of(member, session);
+        Some(Err(member.write_failure().unwrap_or_else(not_leading)))
+    }
+
+    /// Makes the next request load the state again, unless the session is over anyway.
+    pub(crate) fn end_session(&self, session: u64) {
+        self.end_session_of(&mut self.lock(), session);
+    }
+
+    fn end_session_of(&self, member: &mut Member<E>, session: u64) {
+        if self.current_session() == Some(session) {
+            member.end_session();
+            self.advance(member);
+        }
     }
 
     /// Calls `poll` after every change and every tick, until it has a result or the member stops.

@@ -184,6 +184,7 @@ pub(super) async fn serve_with<E: Engine>(
     let mut periodic = JoinSet::new();
     periodic.spawn(health::tick(node.clone()));
     periodic.spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
+    periodic.spawn(etcd::keep_committing(node.clone()));
     periodic.spawn(etcd::end_leases(node.clone()));
     periodic.spawn(tso_window::keep_renewing(node.clone()));
     if let Some(database) = database {

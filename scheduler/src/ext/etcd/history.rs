@@ -1,13 +1,18 @@
-//! The keys with all their versions since the last compaction, and the order in which they were changed.
+//! The keys with their recent versions, and the order in which they were changed.
 //!
-//! A *revision* is one request that has changed something. Changes are first open: they count for whoever reads inside
-//! the request, and are sealed into a revision when they are durable, or undone.
+//! A *revision* is one request that has changed something. Its changes pass through three stages:
 //!
-//! Invariants: the versions of a key stand in the order of their revisions, `changes` names each of them once, and no
-//! key is changed twice in a revision.
+//! | Stage | Who sees them |
+//! |---|---|
+//! | open | the request itself, which may still be undone |
+//! | sealed | later writes, whose responses wait for the commit |
+//! | committed | reads and watches |
+//!
+//! Invariants: the versions of a key are in the order of their revisions, `changes` has every change from revision
+//! `first` on, and no key is changed twice in a revision.
 
-use std::collections::BTreeMap;
-use std::ops::{Bound, RangeBounds};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, Range, RangeBounds};
 
 use bytes::Bytes;
 use proto::etcdserverpb::{Event, KeyValue, event::EventType};
@@ -67,8 +72,8 @@ pub(super) struct Sizes {
     pub reserved: usize,
     /// Of those under [`DELETED_RANGES_PREFIX`](super::DELETED_RANGES_PREFIX), which `reserved` does not include.
     pub deleted_ranges: usize,
-    /// Of what a compaction removes.
-    pub past: usize,
+    /// Of all versions that have become old, including those that are forgotten.
+    past: usize,
 }
 
 impl Sizes {
@@ -89,16 +94,26 @@ impl Sizes {
     }
 }
 
+#[derive(Clone, Debug)]
+struct Change {
+    position: Position,
+    key: Bytes,
+    /// [`Sizes::past`] before this change.
+    past_before: usize,
+}
+
 /// The multi-version key store.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) struct History {
-    versions: BTreeMap<Bytes, Vec<Version>>,
-    changes: BTreeMap<Position, Bytes>,
-    /// The newest sealed revision.
-    revision: i64,
+    versions: BTreeMap<Bytes, VecDeque<Version>>,
+    changes: VecDeque<Change>,
+    /// The oldest revision whose events are all known. It is not after `compacted`.
+    first: i64,
+    compacted: i64,
+    committed: i64,
+    sealed: i64,
     /// Open changes.
     open: u32,
-    compacted: i64,
     sizes: Sizes,
     sealed_sizes: Sizes,
 }
@@ -106,43 +121,49 @@ pub(super) struct History {
 impl History {
     /// What was durable, in its order. An empty store is at revision 1.
     pub(super) fn load(versions: Vec<Version>, compacted: i64) -> Self {
-        let newest = versions.last().map_or(1, |version| version.kv.mod_revision);
         let mut history = Self {
             versions: BTreeMap::new(),
-            changes: BTreeMap::new(),
-            revision: newest.max(compacted),
-            open: 0,
+            changes: VecDeque::new(),
+            first: compacted,
             compacted,
+            committed: 0,
+            sealed: compacted.max(1),
+            open: 0,
             sizes: Sizes::default(),
             sealed_sizes: Sizes::default(),
         };
-        versions.into_iter().for_each(|version| history.push(version));
-        history.sealed_sizes = history.sizes;
+        history.append(versions);
         history
     }
 
     /// Adds whole revisions that are durable already, in their order.
     pub(super) fn append(&mut self, versions: Vec<Version>) {
         for version in versions {
-            self.revision = version.kv.mod_revision;
+            self.sealed = self.sealed.max(version.kv.mod_revision);
             self.push(version);
         }
-        self.sealed_sizes = self.sizes;
+        (self.committed, self.sealed_sizes) = (self.sealed, self.sizes);
     }
 
-    /// The newest revision that is sealed.
-    pub(super) fn revision(&self) -> i64 {
-        self.revision
-    }
-
-    /// The revision that a reader inside of the request sees.
-    pub(super) fn open_revision(&self) -> i64 {
-        self.revision + i64::from(self.open > 0)
+    pub(super) fn first(&self) -> i64 {
+        self.first
     }
 
     /// What was before this revision cannot be read.
     pub(super) fn compacted(&self) -> i64 {
         self.compacted
+    }
+
+    pub(super) fn committed(&self) -> i64 {
+        self.committed
+    }
+
+    pub(super) fn sealed(&self) -> i64 {
+        self.sealed
+    }
+
+    pub(super) fn has_open_changes(&self) -> bool {
+        self.open > 0
     }
 
     pub(super) fn sizes(&self) -> Sizes {
@@ -166,7 +187,7 @@ impl History {
 
     /// Changes a key.
     pub(super) fn put(&mut self, key: &Bytes, value: &Bytes, lease: i64) {
-        let revision = self.revision + 1;
+        let revision = self.sealed + 1;
         let before = self.get(key, revision);
         let kv = KeyValue {
             // Copies: the request may be much larger than what is kept of it.
@@ -182,7 +203,7 @@ impl History {
 
     /// Deletes a key that exists.
     pub(super) fn delete(&mut self, key: Bytes) {
-        self.push_open(KeyValue { key, mod_revision: self.revision + 1, ..KeyValue::default() });
+        self.push_open(KeyValue { key, mod_revision: self.sealed + 1, ..KeyValue::default() });
     }
 
     fn push_open(&mut self, kv: KeyValue) {
@@ -193,44 +214,59 @@ impl History {
 
     fn push(&mut self, version: Version) {
         let key = version.kv.key.clone();
-        self.changes.insert(version.position(), key.clone());
-        let versions = self.versions.entry(key).or_default();
-        if let Some(before) = versions.last().filter(|before| !before.is_deletion()) {
+        self.changes.push_back(Change { position: version.position(), key: key.clone(), past_before: self.sizes.past });
+        // Most keys have one version.
+        let versions = self.versions.entry(key).or_insert_with(|| VecDeque::with_capacity(1));
+        if let Some(before) = versions.back().filter(|before| !before.is_deletion()) {
             *self.sizes.current(&before.kv.key) -= before.bytes();
             self.sizes.past += before.bytes();
         }
         let kept = if version.is_deletion() { &mut self.sizes.past } else { self.sizes.current(&version.kv.key) };
         *kept += version.bytes();
-        versions.push(version);
+        versions.push_back(version);
     }
 
-    #[cfg(feature = "shell")]
-    pub(super) fn last_changed_keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.changes.range((self.revision, 0)..).map(|(_, key)| key)
+    /// The index of the first change that is not before `revision`.
+    fn index_of(&self, revision: i64) -> usize {
+        self.changes.partition_point(|change| change.position.0 < revision)
+    }
+
+    fn changes_in(&self, revisions: Range<i64>) -> impl ExactSizeIterator<Item = &Change> {
+        let start = self.index_of(revisions.start);
+        self.changes.range(start..self.index_of(revisions.end).max(start))
+    }
+
+    /// The keys that these revisions have changed. A key may come several times.
+    pub(super) fn changed_keys(&self, revisions: Range<i64>) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.changes_in(revisions).map(|change| &change.key)
     }
 
     /// The open changes in their order, each with the key as it was before.
     pub(super) fn open_changes(&self) -> impl Iterator<Item = (&Version, Option<&KeyValue>)> {
-        self.changes.range((self.revision + 1, 0)..).filter_map(|(position, key)| self.change(*position, key))
+        let open = self.changes.range(self.changes.len() - self.open as usize..);
+        open.map(|change| self.change(change.position, &change.key))
+            .map(|(version, before)| (version, before.map(|before| &before.kv)))
     }
 
-    fn change(&self, position: Position, key: &Bytes) -> Option<(&Version, Option<&KeyValue>)> {
-        let versions = self.versions.get(key)?;
-        let index = versions.binary_search_by_key(&position, Version::position).ok()?;
+    /// The version that a change has written, and the one that it has replaced.
+    fn change(&self, position: Position, key: &Bytes) -> (&Version, Option<&Version>) {
+        let versions = &self.versions[key];
+        let index = versions.partition_point(|version| version.position() < position);
         let before = index.checked_sub(1).map(|before| &versions[before]).filter(|before| !before.is_deletion());
-        Some((&versions[index], before.map(|before| &before.kv)))
+        (&versions[index], before)
     }
 
-    /// The open changes are durable: they are a revision now.
+    /// Makes the open changes a revision.
     pub(super) fn seal(&mut self) {
-        (self.revision, self.open, self.sealed_sizes) = (self.open_revision(), 0, self.sizes);
+        self.sealed += i64::from(self.has_open_changes());
+        (self.open, self.sealed_sizes) = (0, self.sizes);
     }
 
     /// Takes the open changes back.
     pub(super) fn undo(&mut self) {
-        for key in self.changes.split_off(&(self.revision + 1, 0)).into_values() {
-            let Some(versions) = self.versions.get_mut(&key) else { continue };
-            versions.pop();
+        for Change { key, .. } in self.changes.drain(self.changes.len() - self.open as usize..) {
+            let versions = self.versions.get_mut(&key).expect("invariant: a change has a version");
+            versions.pop_back();
             if versions.is_empty() {
                 self.versions.remove(&key);
             }
@@ -238,56 +274,105 @@ impl History {
         (self.open, self.sizes) = (0, self.sealed_sizes);
     }
 
-    /// What happened to some keys from a revision on, in order: whole revisions, until there are `most` bytes. Returns
+    /// The revisions up to this one are durable.
+    pub(super) fn commit(&mut self, revision: i64) {
+        self.committed = revision;
+    }
+
+    /// What happened to some keys in these revisions, in order: whole revisions, until there are `most` bytes. Returns
     /// the revision to go on from, too.
-    pub(super) fn events(&self, keys: &Keys, from: i64, most: usize) -> (Vec<Event>, i64) {
-        let (mut events, mut bytes, mut last) = (Vec::new(), 0, from);
-        for (position, key) in self.changes.range((from, 0)..) {
+    pub(super) fn events(&self, keys: &Keys, revisions: Range<i64>, most: usize) -> (Vec<Event>, i64) {
+        let (mut events, mut bytes, mut last) = (Vec::new(), 0, revisions.start);
+        for (position, key) in self.changes_of(keys, revisions.clone()) {
             if bytes >= most && position.0 != last {
                 return (events, position.0);
             }
             last = position.0;
-            let Some((version, before)) = self.change(*position, key).filter(|_| keys.contains(key)) else { continue };
+            let (version, before) = self.change(position, key);
             let kind = if version.is_deletion() { EventType::Delete } else { EventType::Put };
-            bytes += version.bytes() + before.map_or(0, |before| before.value.len());
-            events.push(Event { r#type: kind as i32, kv: Some(version.kv.clone()), prev_kv: before.cloned() });
+            bytes += version.bytes() + before.map_or(0, |before| before.kv.value.len());
+            let (kv, prev_kv) = (Some(version.kv.clone()), before.map(|before| before.kv.clone()));
+            events.push(Event { r#type: kind as i32, kv, prev_kv });
         }
-        (events, from.max(self.revision + 1))
+        (events, revisions.end)
     }
 
-    /// The versions that no read or watch at `revision` or later needs.
-    pub(super) fn obsolete(&self, revision: i64) -> Vec<Position> {
-        let is_obsolete = |(position, key): &(&Position, &Bytes)| {
-            let versions = self.versions.get(*key).map_or(&[][..], Vec::as_slice);
-            let newest = versions[..versions.partition_point(|version| version.kv.mod_revision <= revision)].last();
-            newest.is_some_and(|newest| {
-                newest.position() != **position || newest.is_deletion() && newest.kv.mod_revision < revision
-            })
-        };
-        self.changes.range(..(revision + 1, 0)).filter(is_obsolete).map(|(position, _)| *position).collect()
+    /// Visits the changes or the keys, whichever are fewer: many watches of single keys may follow one large revision.
+    fn changes_of<'a>(
+        &'a self,
+        keys: &'a Keys,
+        revisions: Range<i64>,
+    ) -> Box<dyn Iterator<Item = (Position, &'a Bytes)> + 'a> {
+        let (changes, by_key) = (self.changes_in(revisions.clone()), self.versions.range(keys.clone()));
+        if by_key.clone().nth(changes.len()).is_some() {
+            let changes = changes.filter(|change| keys.contains(&change.key));
+            return Box::new(changes.map(|change| (change.position, &change.key)));
+        }
+        let mut found = Vec::new();
+        for (key, versions) in by_key {
+            let later = versions.range(versions.partition_point(|version| version.kv.mod_revision < revisions.start)..);
+            let within = later.take_while(|version| version.kv.mod_revision < revisions.end);
+            found.extend(within.map(|version| (version.position(), key)));
+        }
+        found.sort_by_key(|(position, _)| *position);
+        Box::new(found.into_iter())
     }
 
-    /// Forgets what is [`History::obsolete`].
-    pub(super) fn compact(&mut self, revision: i64, obsolete: &[Position]) {
-        for position in obsolete {
-            let Some(key) = self.changes.remove(position) else { continue };
-            let Some(versions) = self.versions.get_mut(&key) else { continue };
-            if let Ok(index) = versions.binary_search_by_key(position, Version::position) {
-                self.sizes.past -= versions.remove(index).bytes();
-            }
+    /// The memory of the old versions that the changes from `revision` on need.
+    pub(super) fn past_bytes_from(&self, revision: i64) -> usize {
+        self.changes.get(self.index_of(revision)).map_or(0, |change| self.sizes.past - change.past_before)
+    }
+
+    /// The oldest revision from which on the changes need at most `bytes` for old versions.
+    pub(super) fn oldest_within(&self, bytes: usize) -> i64 {
+        let too_old = self.changes.partition_point(|change| self.sizes.past - change.past_before > bytes);
+        too_old.checked_sub(1).map_or(0, |last| self.changes[last].position.0 + 1)
+    }
+
+    /// The versions that the changes of these revisions have replaced, and their deletions.
+    pub(super) fn obsolete(&self, revisions: Range<i64>) -> Vec<Position> {
+        let changes = self.changes_in(revisions).map(|change| self.change(change.position, &change.key));
+        let obsolete =
+            changes.flat_map(|(version, before)| before.into_iter().chain(version.is_deletion().then_some(version)));
+        obsolete.map(Version::position).collect()
+    }
+
+    /// Makes the revisions before this one unreadable.
+    pub(super) fn compact(&mut self, revision: i64) {
+        self.compacted = revision;
+    }
+
+    /// Forgets the changes before a revision that is not after the compacted one, and what is [`History::obsolete`].
+    pub(super) fn forget_before(&mut self, revision: i64) {
+        while let Some(Change { position, key, .. }) = self.changes.pop_front_if(|change| change.position.0 < revision)
+        {
+            let versions = self.versions.get_mut(&key).expect("invariant: a change has a version");
+            versions.pop_front_if(|replaced| replaced.position() < position);
+            versions.pop_front_if(|own| own.is_deletion());
             if versions.is_empty() {
                 self.versions.remove(&key);
+            } else if versions.capacity() > 4 * versions.len() {
+                versions.shrink_to(2 * versions.len());
             }
         }
-        (self.compacted, self.sealed_sizes) = (revision, self.sizes);
+        self.first = self.first.max(revision);
+    }
+
+    /// What a member that loads the committed state must agree with.
+    #[cfg(test)]
+    pub(super) fn readable(&self) -> impl PartialEq + std::fmt::Debug + use<> {
+        let mut history = self.clone();
+        history.forget_before(self.compacted);
+        let past = history.past_bytes_from(0);
+        (history.versions, history.compacted, history.committed, Sizes { past, ..history.sizes })
     }
 }
 
 /// The version that a key had at a revision, unless it was deleted.
-fn at(versions: &[Version], revision: i64) -> Option<&KeyValue> {
-    let newest = match versions.last() {
+fn at(versions: &VecDeque<Version>, revision: i64) -> Option<&KeyValue> {
+    let newest = match versions.back() {
         Some(newest) if newest.kv.mod_revision <= revision => newest,
-        _ => versions[..versions.partition_point(|version| version.kv.mod_revision <= revision)].last()?,
+        _ => &versions[versions.partition_point(|version| version.kv.mod_revision <= revision).checked_sub(1)?],
     };
     (!newest.is_deletion()).then_some(&newest.kv)
 }

@@ -2,12 +2,17 @@
 //!
 //! A lease is persisted, but its deadline is not: a new leader restarts every TTL. So a lease may expire late, but
 //! never early.
+//!
+//! Writes see [`Leases`], which includes the grants and revocations that are not committed. Reads and renewals see
+//! [`Deadlines`], which does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use proto::etcdserverpb::KeyValue;
+
+use super::commits::Ticket;
 
 /// A lease as it is on disk.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -22,8 +27,8 @@ pub(super) struct Grant {
 /// A lease with what is known of it while this scheduler leads.
 #[derive(Debug, Default)]
 pub(super) struct Lease {
-    /// Seconds.
-    pub ttl: i64,
+    /// The write of its grant.
+    pub granted_by: Ticket,
     /// The keys that go with it.
     pub keys: BTreeSet<Bytes>,
 }
@@ -40,7 +45,7 @@ fn end_of(ttl: i64, now_ms: u64) -> u64 {
     now_ms.saturating_add(ttl.unsigned_abs().saturating_mul(1000))
 }
 
-/// A handle to the leases' deadlines, through which they can be renewed while a write waits for its commit.
+/// A handle to the committed leases' deadlines, through which they can be renewed while a large request runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deadlines(Arc<Mutex<BTreeMap<i64, Deadline>>>);
 
@@ -58,8 +63,21 @@ impl Deadlines {
         Some(deadline.ttl)
     }
 
-    pub(super) fn remaining_ms(&self, id: i64, now_ms: u64) -> u64 {
-        self.lock().get(&id).map_or(0, |deadline| deadline.ends_at_ms.saturating_sub(now_ms))
+    pub(super) fn start(&self, Grant { id, ttl }: Grant, now_ms: u64) {
+        self.lock().insert(id, Deadline { ttl, ends_at_ms: end_of(ttl, now_ms), is_expiring: false });
+    }
+
+    pub(super) fn remove(&self, id: i64) {
+        self.lock().remove(&id);
+    }
+
+    pub(super) fn ids(&self) -> Vec<i64> {
+        self.lock().keys().copied().collect()
+    }
+
+    /// The remaining and the granted seconds.
+    pub(super) fn time_to_live(&self, id: i64, now_ms: u64) -> Option<(i64, i64)> {
+        self.lock().get(&id).map(|deadline| ((deadline.ends_at_ms.saturating_sub(now_ms) / 1000) as i64, deadline.ttl))
     }
 
     pub(super) fn overdue(&self, now_ms: u64) -> Vec<i64> {
@@ -87,22 +105,20 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    pub(super) fn add(&mut self, Grant { id, ttl }: Grant, now_ms: u64) {
-        self.by_id.insert(id, Lease { ttl, ..Lease::default() });
-        self.deadlines.lock().insert(id, Deadline { ttl, ends_at_ms: end_of(ttl, now_ms), is_expiring: false });
+    pub(super) fn add(&mut self, id: i64, granted_by: Ticket) {
+        self.by_id.insert(id, Lease { granted_by, ..Lease::default() });
     }
 
     pub(super) fn remove(&mut self, id: i64) {
         self.by_id.remove(&id);
-        self.deadlines.lock().remove(&id);
     }
 
     pub(super) fn get(&self, id: i64) -> Option<&Lease> {
         self.by_id.get(&id)
     }
 
-    pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = i64> {
-        self.by_id.keys().copied()
+    pub(super) fn len(&self) -> usize {
+        self.by_id.len()
     }
 
     /// A key has changed, and goes with another lease now, or with none.

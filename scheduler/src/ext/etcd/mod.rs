@@ -8,15 +8,16 @@
 //! - `versions.rs`: how they are stored;
 //! - `transaction.rs`: what a request reads and changes;
 //! - `leases.rs`, `watch.rs`: leases and watches;
-//! - `backlog.rs`: compacted changes that running watches may not have read yet;
+//! - `commits.rs`: how concurrent writes share log entries;
+//! - `compaction.rs`: which old versions stay;
 //! - `serializable.rs`: serializable reads on any member;
 //! - `usage.rs`: when a quota is full.
 //!
-//! A change is made in memory, written, and then sealed as a revision; a failed write undoes it. Automatic compaction
-//! keeps memory and disk usage near the quota. The cluster's own keys have a separate limit, so that backups and
-//! restores work when applications have exhausted theirs.
+//! A change is made in memory and sealed as a revision. Reads and watches see it once it is committed. The cluster's own
+//! keys have a separate limit, so that backups and restores work when applications have exhausted their quota.
 
-mod backlog;
+mod commits;
+mod compaction;
 mod history;
 mod leases;
 mod refusal;
@@ -26,17 +27,18 @@ mod usage;
 mod versions;
 mod watch;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue, LeaseGrantRequest,
-    LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
-    TxnResponse, WatchCreateRequest,
+    DeleteRangeRequest, DeleteRangeResponse, KeyValue, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse,
+    LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest,
 };
-use storage::{Cf, Durability, Engine, WriteBatch};
+use storage::{Cf, Engine, WriteBatch};
 
-use self::backlog::Backlog;
+use self::commits::Effect;
 use self::history::{History, Version};
 use self::leases::{Grant, Leases};
 use self::transaction::{Transaction, header};
@@ -44,6 +46,8 @@ use self::versions::VersionWriter;
 use crate::state::Result;
 use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, Records, key_of, put_message};
 
+#[cfg(any(feature = "shell", test))]
+pub(crate) use self::commits::{Log, Receipt};
 pub use self::refusal::Refusal;
 pub use self::serializable::SerializableReader;
 pub(crate) use self::usage::{MAX_QUOTA_MIB, Usage};
@@ -52,6 +56,7 @@ pub use self::watch::{News, Watch};
 pub(crate) use self::{
     history::{Keys, keys},
     leases::Deadlines,
+    transaction::only_reads,
 };
 
 /// Most bytes of a request.
@@ -69,17 +74,12 @@ pub const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest TTL. A shorter request is raised to it.
 const MIN_TTL: i64 = 2;
 const MAX_LEASES: usize = 100_000;
-/// The revisions that automatic compaction keeps, unless they are large.
-const KEPT_REVISIONS: i64 = 10_000;
-/// Those that it keeps when many revisions fill the memory, as those of range deletions can. Paged reads need them.
-const RECENT_REVISIONS: i64 = 512;
 
 /// The keys and leases. Times are milliseconds of a monotonic clock.
 pub struct Etcd<E> {
-    records: Records<E>,
     writer: VersionWriter<E>,
     history: History,
-    backlog: Backlog,
+    compaction: compaction::Progress,
     leases: Leases,
     /// The memory limit of a response.
     largest_answer: usize,
@@ -97,15 +97,17 @@ impl<E: Engine> Etcd<E> {
         let compacted = records.load_u64(ETCD_COMPACTED)?.unwrap_or(0) as i64;
         let history = History::load(versions::load_from(&engine, 0)?, compacted);
         let mut leases = Leases::default();
-        records.load_all(ETCD_LEASES)?.into_iter().for_each(|grant| leases.add(grant, now_ms));
+        for grant in records.load_all::<Grant>(ETCD_LEASES)? {
+            leases.add(grant.id, 0);
+            leases.deadlines.start(grant, now_ms);
+        }
         for kv in history.range(history::keys(&Bytes::new(), &Bytes::from_static(&[0])), i64::MAX) {
             leases.follow(None, kv);
         }
         Ok(Self {
-            records,
             writer: VersionWriter::new(engine),
             history,
-            backlog: Backlog::new(compacted),
+            compaction: compaction::Progress::new(compacted),
             leases,
             largest_answer: usize::MAX,
             quota: MAX_BYTES,
@@ -118,7 +120,7 @@ impl<E: Engine> Etcd<E> {
     }
 
     /// Sets the quota. If the keys exceed it, they stay, and only writes that add to their size are rejected.
-    #[cfg(feature = "shell")]
+    #[cfg(any(feature = "shell", test))]
     pub(crate) fn with_quota(self, quota: usize) -> Self {
         Self { quota, ..self }
     }
@@ -134,20 +136,20 @@ impl<E: Engine> Etcd<E> {
         self.history.sizes().usage(self.quota)
     }
 
-    /// The newest revision; it only grows.
+    /// The newest committed revision; it only grows.
     pub fn revision(&self) -> i64 {
-        self.history.revision()
+        self.history.committed()
     }
 
-    /// The memory used by the keys and their old versions.
+    /// The memory used by the keys, and by their old versions that are not compacted.
     pub fn bytes(&self) -> (usize, usize) {
         let sizes = self.history.sizes();
-        (sizes.live + sizes.reserved + sizes.deleted_ranges, sizes.past)
+        (sizes.live + sizes.reserved + sizes.deleted_ranges, self.history.past_bytes_from(self.history.compacted()))
     }
 
     /// Reads keys.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
-        Ok(transaction::range(&self.history, request, &mut self.largest_answer.clone())?)
+        Ok(transaction::range(&self.history, self.revision(), request, &mut self.largest_answer.clone())?)
     }
 
     /// The current keys that have this prefix, regardless of the memory limit of responses.
@@ -157,7 +159,7 @@ impl<E: Engine> Etcd<E> {
         prefix: &'static str,
     ) -> impl Iterator<Item = &proto::etcdserverpb::KeyValue> {
         let onwards = history::keys(&prefix.into(), &Bytes::from_static(&[0]));
-        self.history.range(onwards, i64::MAX).take_while(move |kv| kv.key.starts_with(prefix.as_bytes()))
+        self.history.range(onwards, self.revision()).take_while(move |kv| kv.key.starts_with(prefix.as_bytes()))
     }
 
     /// Writes a key. Durable when it returns, as every change here.
@@ -174,19 +176,15 @@ impl<E: Engine> Etcd<E> {
     pub fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse> {
         transaction::check_comparisons(request)?;
         transaction::check(request)?;
+        if transaction::only_reads(request) {
+            check_size(request.encoded_len())?;
+            return Ok(self.transaction(self.revision()).txn(request)?);
+        }
         self.change(request.encoded_len(), |transaction| transaction.txn(request))
     }
 
-    /// Makes older revisions unreadable, and frees what only they had.
-    pub fn compact(&mut self, request: &CompactionRequest) -> Result<CompactionResponse> {
-        if request.revision > self.revision() {
-            return Err(Refusal::FutureRevision.into());
-        }
-        if request.revision <= self.history.compacted() {
-            return Err(Refusal::Compacted.into());
-        }
-        self.compact_to(request.revision)?;
-        Ok(CompactionResponse { header: header(self.revision()) })
+    fn transaction(&mut self, base: i64) -> Transaction<'_> {
+        Transaction { history: &mut self.history, leases: &self.leases, base, room: self.largest_answer }
     }
 
     fn change<R>(
@@ -194,10 +192,8 @@ impl<E: Engine> Etcd<E> {
         request_bytes: usize,
         run: impl FnOnce(&mut Transaction<'_>) -> std::result::Result<R, Refusal>,
     ) -> Result<R> {
-        if request_bytes > MAX_REQUEST_BYTES {
-            return Err(Refusal::TooLarge.into());
-        }
-        self.forget_old_revisions()?;
+        check_size(request_bytes)?;
+        self.trim_history()?;
         self.change_with(WriteBatch::new(), run)
     }
 
@@ -207,8 +203,7 @@ impl<E: Engine> Etcd<E> {
         batch: WriteBatch,
         run: impl FnOnce(&mut Transaction<'_>) -> std::result::Result<R, Refusal>,
     ) -> Result<R> {
-        let outcome =
-            run(&mut Transaction { history: &mut self.history, leases: &self.leases, room: self.largest_answer });
+        let outcome = run(&mut self.transaction(self.history.sealed()));
         let outcome = outcome.map_err(Into::into).and_then(|answer| self.seal(batch).map(|()| answer));
         if outcome.is_err() {
             self.history.undo();
@@ -216,7 +211,7 @@ impl<E: Engine> Etcd<E> {
         outcome
     }
 
-    /// Makes the open changes durable.
+    /// Writes the open changes.
     fn seal(&mut self, batch: WriteBatch) -> Result<()> {
         if self.history.has_outgrown(|sizes| sizes.live, self.quota)
             || self.history.has_outgrown(|sizes| sizes.reserved, MAX_RESERVED_BYTES)
@@ -228,38 +223,29 @@ impl<E: Engine> Etcd<E> {
         for (version, before) in self.history.open_changes() {
             self.leases.follow(before, &version.kv);
         }
-        self.history.seal();
-        Ok(())
-    }
-
-    /// Compacts when the history has grown long, or takes much memory.
-    fn forget_old_revisions(&mut self) -> Result<()> {
-        let (revision, compacted) = (self.revision(), self.history.compacted());
-        if self.history.sizes().past > MAX_BYTES / 2 {
-            // If the kept revisions are the large ones, the next call removes them too.
-            let kept = if revision - compacted > 2 * RECENT_REVISIONS { RECENT_REVISIONS } else { 0 };
-            return self.compact_to(revision - kept);
-        }
-        if revision - compacted > 2 * KEPT_REVISIONS {
-            return self.compact_to(revision - KEPT_REVISIONS);
+        if self.history.has_open_changes() {
+            self.history.seal();
+            self.once_committed(Effect::Revision(self.history.sealed()));
         }
         Ok(())
     }
 
-    /// Deletes each key's older versions first, so an interruption only leaves work for the next compaction.
-    fn compact_to(&mut self, revision: i64) -> Result<()> {
-        let obsolete = self.history.obsolete(revision);
-        let mut pieces = obsolete.chunks(self.writer.deletions_per_piece());
-        let first = pieces.next().unwrap_or_default();
-        self.writer.compact(revision, first)?;
-        let all = history::keys(&Bytes::new(), &Bytes::from_static(&[0]));
-        self.backlog.save(self.history.events(&all, self.history.compacted(), usize::MAX).0, revision);
-        self.history.compact(revision, first);
-        for piece in pieces {
-            self.writer.compact(revision, piece)?;
-            self.history.compact(revision, piece);
+    /// Reveals an effect of the last write when that is durable.
+    fn once_committed(&mut self, effect: Effect) {
+        match &mut self.writer.commits {
+            Some(commits) => commits.add_effect(effect),
+            None => self.reveal(effect, 0),
         }
-        Ok(())
+    }
+
+    fn reveal(&mut self, effect: Effect, now_ms: u64) {
+        match effect {
+            Effect::Revision(revision) => self.history.commit(revision),
+            Effect::Compaction(revision) => self.history.compact(revision),
+            // Clients count the TTL from the response.
+            Effect::Grant(grant, requested_ms) => self.leases.deadlines.start(grant, requested_ms.max(now_ms)),
+            Effect::Revocation(id) => self.leases.deadlines.remove(id),
+        }
     }
 
     /// Starts a watch. Later compactions do not cancel it as long as it keeps up.
@@ -269,13 +255,19 @@ impl<E: Engine> Etcd<E> {
 
     /// The events that a watch has not received yet.
     pub fn news(&self, watch: &mut Watch) -> News {
-        watch.news(&self.history, &self.backlog)
+        self.news_up_to(watch, self.revision())
     }
 
-    /// The keys that the newest revision has changed.
+    /// [`Etcd::news`] without the events after `revision`.
+    pub(crate) fn news_up_to(&self, watch: &mut Watch, revision: i64) -> News {
+        watch.news(&self.history, revision.min(self.revision()))
+    }
+
+    /// The keys that the committed revisions from `first` on have changed. `None` if some are forgotten.
     #[cfg(feature = "shell")]
-    pub(crate) fn last_changed_keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.history.last_changed_keys()
+    pub(crate) fn changed_keys(&self, first: i64) -> Option<impl ExactSizeIterator<Item = &Bytes>> {
+        let is_known = (self.history.first()..=self.revision()).contains(&first);
+        is_known.then(|| self.history.changed_keys(first..self.revision() + 1))
     }
 
     /// Grants a lease. The caller chooses an unused id.
@@ -285,14 +277,15 @@ impl<E: Engine> Etcd<E> {
             0 => return Err(Refusal::LeaseNotFound.into()),
             _ if ttl > MAX_TTL => return Err(Refusal::TtlTooLarge.into()),
             _ if self.leases.get(id).is_some() => return Err(Refusal::LeaseExists.into()),
-            _ if self.leases.ids().len() >= MAX_LEASES => return Err(Refusal::TooManyLeases.into()),
+            _ if self.leases.len() >= MAX_LEASES => return Err(Refusal::TooManyLeases.into()),
             _ => {}
         }
         let (grant, mut batch) = (Grant { id, ttl }, WriteBatch::new());
         put_message(&mut batch, lease_key(id), &grant);
-        self.records.commit(batch, Durability::Sync)?;
-        self.leases.add(grant, now_ms);
-        Ok(LeaseGrantResponse { header: header(self.revision()), id, ttl, ..LeaseGrantResponse::default() })
+        self.writer.write(&[], batch)?;
+        self.leases.add(id, self.writer.commits.as_ref().map_or(0, |commits| commits.last()));
+        self.once_committed(Effect::Grant(grant, now_ms));
+        Ok(LeaseGrantResponse { header: header(self.history.sealed()), id, ttl, ..LeaseGrantResponse::default() })
     }
 
     /// Ends a lease, and deletes its keys.
@@ -305,7 +298,8 @@ impl<E: Engine> Etcd<E> {
             Ok(())
         })?;
         self.leases.remove(id);
-        Ok(LeaseRevokeResponse { header: header(self.revision()) })
+        self.once_committed(Effect::Revocation(id));
+        Ok(LeaseRevokeResponse { header: header(self.history.sealed()) })
     }
 
     /// The expired leases, each of which needs a call of [`Etcd::expire`].
@@ -315,7 +309,10 @@ impl<E: Engine> Etcd<E> {
 
     /// Revokes an expired lease, unless it was renewed after [`Etcd::overdue`] listed it.
     pub fn expire(&mut self, id: i64, now_ms: u64) -> Result<()> {
-        if self.leases.deadlines.begin_expiry(id, now_ms) {
+        // Otherwise the deadline belongs to a lease whose revocation is being committed.
+        let is_committed = |ticket| self.writer.commits.as_ref().is_none_or(|commits| commits.is_committed(ticket));
+        let is_current = self.leases.get(id).is_some_and(|lease| is_committed(lease.granted_by));
+        if is_current && self.leases.deadlines.begin_expiry(id, now_ms) {
             self.revoke(id).inspect_err(|_| self.leases.deadlines.cancel_expiry(id))?;
         }
         Ok(())
@@ -335,17 +332,23 @@ impl<E: Engine> Etcd<E> {
     /// How long a lease still has, and its keys.
     pub fn time_to_live(&self, request: &LeaseTimeToLiveRequest, now_ms: u64) -> LeaseTimeToLiveResponse {
         let (header, id) = (header(self.revision()), request.id);
-        let Some(lease) = self.leases.get(id) else {
+        let Some((ttl, granted_ttl)) = self.leases.deadlines.time_to_live(id, now_ms) else {
             return LeaseTimeToLiveResponse { header, id, ttl: -1, ..LeaseTimeToLiveResponse::default() };
         };
-        let ttl = (self.leases.deadlines.remaining_ms(id, now_ms) / 1000) as i64;
-        let keys = if request.keys { lease.keys.iter().cloned().collect() } else { Vec::new() };
-        LeaseTimeToLiveResponse { header, id, ttl, granted_ttl: lease.ttl, keys }
+        let keys = if request.keys { self.committed_keys_of(id) } else { Vec::new() };
+        LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }
+    }
+
+    fn committed_keys_of(&self, id: i64) -> Vec<Bytes> {
+        let uncommitted = self.history.changed_keys(self.revision() + 1..i64::MAX);
+        let candidates = self.leases.get(id).into_iter().flat_map(|lease| &lease.keys).chain(uncommitted);
+        let has_lease = |key: &&Bytes| self.history.get(key, self.revision()).is_some_and(|kv| kv.lease == id);
+        BTreeSet::from_iter(candidates.filter(has_lease)).into_iter().cloned().collect()
     }
 
     /// All leases.
     pub fn leases(&self) -> LeaseLeasesResponse {
-        let leases = self.leases.ids().map(|id| LeaseStatus { id }).collect();
+        let leases = self.leases.deadlines.ids().into_iter().map(|id| LeaseStatus { id }).collect();
         LeaseLeasesResponse { header: header(self.revision()), leases }
     }
 }
@@ -365,6 +368,10 @@ pub(super) fn put_initial(batch: &mut WriteBatch, pairs: impl IntoIterator<Item 
         let kv = KeyValue { key, value, create_revision: 2, mod_revision: 2, version: 1, lease: 0 };
         versions::put_versions(batch, &[&Version { kv, place }]);
     }
+}
+
+fn check_size(request_bytes: usize) -> Result<()> {
+    if request_bytes > MAX_REQUEST_BYTES { Err(Refusal::TooLarge.into()) } else { Ok(()) }
 }
 
 fn lease_key(id: i64) -> Bytes {

@@ -1,8 +1,7 @@
 //! Serializable reads: any member answers them from what it has applied, with or without a leader.
 //!
 //! [`SerializableReader`] belongs to one member and never writes. Invariant: after [`SerializableReader::catch_up`] its
-//! history is the one in that snapshot. Between two compactions versions are only appended, so it reads only the new
-//! ones.
+//! history is the one in that snapshot. It reads only the new versions, unless a compaction has overtaken it.
 
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse};
@@ -44,22 +43,23 @@ impl SerializableReader {
     /// A disk that fails, or whose records cannot be read.
     pub fn catch_up(&mut self, snapshot: &impl Reader) -> Result<()> {
         let compacted = number(snapshot, ETCD_COMPACTED)? as i64;
-        if compacted == self.history.compacted() {
-            self.history.append(load_from(snapshot, self.history.revision() + 1)?);
+        let next = self.history.committed() + 1;
+        if (self.history.compacted()..=next).contains(&compacted) {
+            self.history.append(load_from(snapshot, next)?);
+            self.history.compact(compacted);
         } else {
             // Not both histories in memory at a time.
             *self = Self::default();
             self.history = History::load(load_from(snapshot, 0)?, compacted);
-            // The leader may not have deleted all pieces yet.
-            self.history.compact(compacted, &self.history.obsolete(compacted));
         }
+        self.history.forget_before(compacted);
         self.gc_safe_point = number(snapshot, GC_SAFE_POINT)?;
         Ok(())
     }
 
     #[cfg(test)]
     pub(super) fn past_bytes(&self) -> usize {
-        self.history.sizes().past
+        self.history.past_bytes_from(0)
     }
 
     /// The GC safe point that the member has applied. SQL layers read it as a key.
@@ -72,7 +72,7 @@ impl SerializableReader {
     /// # Errors
     /// As [`Etcd::range`](super::Etcd::range).
     pub fn range(&self, request: &RangeRequest, mut room: usize) -> Result<RangeResponse> {
-        Ok(transaction::range(&self.history, request, &mut room)?)
+        Ok(transaction::range(&self.history, self.history.committed(), request, &mut room)?)
     }
 
     /// Runs a transaction that it [`serves`](Self::serves). The response may take `room` bytes.
@@ -85,6 +85,7 @@ impl SerializableReader {
         }
         transaction::check_comparisons(request)?;
         transaction::check(request)?;
-        Ok(Transaction { history: &mut self.history, leases: &Leases::default(), room }.txn(request)?)
+        let base = self.history.committed();
+        Ok(Transaction { history: &mut self.history, leases: &Leases::default(), base, room }.txn(request)?)
     }
 }

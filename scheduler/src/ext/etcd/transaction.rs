@@ -30,6 +30,8 @@ type Result<T> = std::result::Result<T, Refusal>;
 pub(super) struct Transaction<'a> {
     pub history: &'a mut History,
     pub leases: &'a Leases,
+    /// The revision that it begins with: the sealed one, or the committed one if it only reads.
+    pub base: i64,
     /// Bytes of memory that the answer may still take.
     pub room: usize,
 }
@@ -46,18 +48,23 @@ pub(super) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// Reads keys, also those that the request itself has changed.
-pub(super) fn range(history: &History, request: &RangeRequest, room: &mut usize) -> Result<RangeResponse> {
+/// The revision that a request sees which began with `base`.
+fn own_revision(history: &History, base: i64) -> i64 {
+    base + i64::from(history.has_open_changes())
+}
+
+/// Reads the keys of revision `base`, with those that the request itself has changed.
+pub(super) fn range(history: &History, base: i64, request: &RangeRequest, room: &mut usize) -> Result<RangeResponse> {
     let orders = (SortOrder::try_from(request.sort_order), SortTarget::try_from(request.sort_target));
     let (Ok(order), Ok(target)) = orders else { return Err(Refusal::InvalidSort) };
     let revision = match request.revision {
         _ if request.key.is_empty() => return Err(Refusal::EmptyKey),
-        ..=0 => history.open_revision(),
-        asked if asked > history.revision() => return Err(Refusal::FutureRevision),
+        ..=0 => own_revision(history, base),
+        asked if asked > base => return Err(Refusal::FutureRevision),
         asked if asked < history.compacted() => return Err(Refusal::Compacted),
         asked => asked,
     };
-    let mut answer = RangeResponse { header: header(history.open_revision()), ..RangeResponse::default() };
+    let mut answer = RangeResponse { header: header(own_revision(history, base)), ..RangeResponse::default() };
     let all = history.range(keys(&request.key, &request.range_end), revision);
     if request.count_only {
         answer.count = all.count() as i64;
@@ -97,6 +104,10 @@ fn compare_by(target: SortTarget, a: &KeyValue, b: &KeyValue) -> Ordering {
 }
 
 impl Transaction<'_> {
+    fn header(&self) -> Option<ResponseHeader> {
+        header(own_revision(self.history, self.base))
+    }
+
     pub(super) fn put(&mut self, request: &PutRequest) -> Result<PutResponse> {
         let before = self.history.get(&request.key, i64::MAX).cloned();
         match request {
@@ -113,7 +124,7 @@ impl Transaction<'_> {
             lease = if request.ignore_lease { before.lease } else { lease };
         }
         self.history.put(&request.key, value, lease);
-        let header = header(self.history.open_revision());
+        let header = self.header();
         Ok(PutResponse { header, prev_kv: before.filter(|_| request.prev_kv) })
     }
 
@@ -128,7 +139,7 @@ impl Transaction<'_> {
         }
         gone.iter().for_each(|kv| self.history.delete(kv.key.clone()));
         Ok(DeleteRangeResponse {
-            header: header(self.history.open_revision()),
+            header: self.header(),
             deleted: gone.len() as i64,
             prev_kvs: if request.prev_kv { gone } else { Vec::new() },
         })
@@ -140,14 +151,14 @@ impl Transaction<'_> {
         let succeeded = request.compare.iter().all(|compare| self.holds(compare));
         let branch = if succeeded { &request.success } else { &request.failure };
         let responses = branch.iter().map(|operation| self.operation(operation)).collect::<Result<_>>()?;
-        Ok(TxnResponse { header: header(self.history.open_revision()), succeeded, responses })
+        Ok(TxnResponse { header: self.header(), succeeded, responses })
     }
 
     fn operation(&mut self, operation: &RequestOp) -> Result<ResponseOp> {
         let response = match &operation.request {
             None => None,
             Some(Request::RequestRange(request)) => {
-                Some(Response::ResponseRange(range(self.history, request, &mut self.room)?))
+                Some(Response::ResponseRange(range(self.history, self.base, request, &mut self.room)?))
             }
             Some(Request::RequestPut(request)) => Some(Response::ResponsePut(self.put(request)?)),
             Some(Request::RequestDeleteRange(request)) => {
@@ -160,7 +171,7 @@ impl Transaction<'_> {
 
     /// Does it hold for every key of the range? A key that does not exist has no value, and 0 for all the rest.
     fn holds(&self, compare: &Compare) -> bool {
-        let mut found = self.history.range(keys(&compare.key, &compare.range_end), self.history.revision()).peekable();
+        let mut found = self.history.range(keys(&compare.key, &compare.range_end), self.base).peekable();
         match found.peek() {
             None => compare.target() != CompareTarget::Value && compares(compare, &KeyValue::default()),
             Some(_) => found.all(|kv| compares(compare, kv)),
@@ -195,6 +206,15 @@ fn compares(compare: &Compare, kv: &KeyValue) -> bool {
         CompareResult::Greater => ordering.is_gt(),
         CompareResult::Less => ordering.is_lt(),
     }
+}
+
+/// Whether neither branch writes.
+pub(crate) fn only_reads(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).all(|operation| match &operation.request {
+        Some(Request::RequestRange(_)) | None => true,
+        Some(Request::RequestTxn(inner)) => only_reads(inner),
+        Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => false,
+    })
 }
 
 /// Refuses a comparison whose operator or target is unknown: either branch could be the wrong one.

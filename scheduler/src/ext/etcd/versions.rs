@@ -11,6 +11,7 @@ use prost::Message;
 use proto::format;
 use storage::{Cf, Cursor, Durability, Engine, Reader, WriteBatch};
 
+use super::commits::Commits;
 use super::history::{Position, VERSION_BYTES, Version};
 use crate::state::records::{ETCD_COMPACTED, ETCD_OPEN_REVISION, ETCD_VERSIONS, FORMAT, put_message, put_u64};
 use crate::state::{Error, Result};
@@ -23,11 +24,21 @@ pub(super) struct VersionWriter<E> {
     pub(super) piece_bytes: usize,
     /// False only if no interrupted revision is stored.
     may_be_interrupted: bool,
+    /// Takes the writes instead of the engine, if the state has group commit.
+    pub(super) commits: Option<Commits>,
 }
 
 impl<E: Engine> VersionWriter<E> {
     pub(super) fn new(engine: E) -> Self {
-        Self { engine, piece_bytes: PIECE_BYTES, may_be_interrupted: true }
+        Self { engine, piece_bytes: PIECE_BYTES, may_be_interrupted: true, commits: None }
+    }
+
+    fn submit(&mut self, batch: WriteBatch) -> Result<()> {
+        match &mut self.commits {
+            Some(commits) => commits.push(batch),
+            None => self.engine.write(batch, Durability::Sync)?,
+        }
+        Ok(())
     }
 
     /// Writes the versions of the next revision. They take effect together with the records in `batch`.
@@ -42,14 +53,14 @@ impl<E: Engine> VersionWriter<E> {
             put_u64(&mut staged, ETCD_OPEN_REVISION, piece[0].kv.mod_revision as u64);
             put_versions(&mut staged, piece);
             self.may_be_interrupted = true;
-            self.engine.write(staged, Durability::Sync)?;
+            self.submit(staged)?;
             rest = later;
         }
         put_versions(&mut batch, rest);
         if self.may_be_interrupted {
             batch.delete(Cf::Default, ETCD_OPEN_REVISION);
         }
-        self.engine.write(batch, Durability::Sync)?;
+        self.submit(batch)?;
         self.may_be_interrupted = false;
         Ok(())
     }
@@ -74,11 +85,11 @@ impl<E: Engine> VersionWriter<E> {
             let count = last_before(&self.engine, i64::MAX)?.map_or(0, |last| last.place + 1);
             let positions = Vec::from_iter((0..count).map(|place| (revision, place)));
             for piece in positions.chunks(self.deletions_per_piece()) {
-                self.engine.write(deletions(piece), Durability::Sync)?;
+                self.submit(deletions(piece))?;
             }
             let mut batch = WriteBatch::new();
             batch.delete(Cf::Default, ETCD_OPEN_REVISION);
-            self.engine.write(batch, Durability::Sync)?;
+            self.submit(batch)?;
         }
         self.may_be_interrupted = false;
         Ok(())
@@ -89,10 +100,10 @@ impl<E: Engine> VersionWriter<E> {
     }
 
     /// Records a compaction, and deletes a piece of the versions that it has made obsolete.
-    pub(super) fn compact(&self, revision: i64, piece: &[Position]) -> Result<()> {
+    pub(super) fn compact(&mut self, revision: i64, piece: &[Position]) -> Result<()> {
         let mut batch = deletions(piece);
         put_u64(&mut batch, ETCD_COMPACTED, revision as u64);
-        Ok(self.engine.write(batch, Durability::Sync)?)
+        self.submit(batch)
     }
 }
 

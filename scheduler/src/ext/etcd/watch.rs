@@ -7,7 +7,6 @@ use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{Event, WatchCreateRequest};
 
-use super::backlog::Backlog;
 use super::history::{History, Keys, keys};
 
 /// The size at which a batch of events ends. A revision is never divided.
@@ -19,7 +18,7 @@ pub struct Watch {
     keys: Keys,
     /// The first revision that it has not received.
     next: i64,
-    /// It began before the history lost that revision, so it may read the backlog.
+    /// It began before that revision was compacted, so it may read what memory has kept.
     is_running: bool,
     puts: bool,
     deletions: bool,
@@ -73,35 +72,27 @@ impl Watch {
         self.next = self.next.max(revision);
     }
 
-    /// Removes the events after `revision` from those just read, so that the next read returns them.
     #[cfg(feature = "shell")]
-    pub(crate) fn unread_after(&mut self, revision: i64, events: &mut Vec<Event>) {
-        use super::backlog::revision_of;
-
-        while let Some(event) = events.pop_if(|event| revision_of(event) > revision) {
-            self.next = revision_of(&event);
-        }
+    pub(crate) fn next_revision(&self) -> i64 {
+        self.next
     }
 
     /// A watch that begins now, and is therefore entitled to every event that the history still has.
     pub(super) fn start(request: &WatchCreateRequest, history: &History) -> Self {
-        let watch = Self::new(request, history.revision());
+        let watch = Self::new(request, history.committed());
         Self { is_running: watch.next >= history.compacted(), ..watch }
     }
 
-    pub(super) fn news(&mut self, history: &History, backlog: &Backlog) -> News {
-        if self.next > history.revision() {
+    /// The next events up to a committed revision.
+    pub(super) fn news(&mut self, history: &History, revision: i64) -> News {
+        if self.is_up_to(revision) {
             return News::Events(Vec::new());
         }
-        let mut events = Vec::new();
-        if self.next < history.compacted() {
-            let saved = self.is_running.then(|| backlog.events(&self.keys, self.next, BATCH_BYTES)).flatten();
-            let Some((saved, more)) = saved else { return News::Compacted(history.compacted()) };
-            (events, self.next) = (saved, more.unwrap_or(history.compacted()));
+        if self.next < if self.is_running { history.first() } else { history.compacted() } {
+            return News::Compacted(history.compacted());
         }
-        if events.is_empty() {
-            (events, self.next) = history.events(&self.keys, self.next, BATCH_BYTES);
-        }
+        let mut events;
+        (events, self.next) = history.events(&self.keys, self.next..revision + 1, BATCH_BYTES);
         events.retain(|event| if event.r#type() == EventType::Put { self.puts } else { self.deletions });
         if !self.previous {
             events.iter_mut().for_each(|event| event.prev_kv = None);

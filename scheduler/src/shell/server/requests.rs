@@ -15,7 +15,8 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 
 use super::gate::Gate;
-use crate::shell::ext::etcd::remote_address;
+use crate::ext::etcd::Refusal;
+use crate::shell::ext::etcd::{self, remote_address};
 use crate::shell::quota::Quota;
 
 const MEMBER_BYTES: usize = 64 << 20;
@@ -61,15 +62,20 @@ impl Service<http::Request<Body>> for RequestQuotas {
         let (quota, client) = (self.client_quota.clone(), remote_address(&request));
         let reserved = Arc::new(Mutex::new(None));
         let until_response = reserved.clone();
+        let is_etcd = request.uri().path().starts_with("/etcdserverpb.KV/");
+        let exhausted = if is_etcd { etcd::too_many_requests } else { |cause: &str| Status::resource_exhausted(cause) };
         let begin = move |length: usize| {
             let mut reserved = reserved.lock();
             *reserved = None;
+            if is_etcd && length > etcd::MAX_MESSAGE_BYTES {
+                return Err(etcd::refuse(Refusal::TooLarge));
+            }
             // A connection gets at most half of the quota.
             if length > CLIENT_BYTES / 2 {
                 return Err(Status::out_of_range(format!("the request is too large: it has {length} bytes")));
             }
             if length > SMALL {
-                *reserved = Some(quota.reserve(client, length).ok_or_else(|| Status::resource_exhausted(EXHAUSTED))?);
+                *reserved = Some(quota.reserve(client, length).ok_or_else(|| exhausted(EXHAUSTED))?);
             }
             Ok::<(), Status>(())
         };

@@ -126,11 +126,7 @@ fn look_back(etcd: &Etcd<MemEngine>, model: &Model, compacted: i64, revision: i6
     }
     let header = Some(ResponseHeader { revision: model.revision(), ..Default::default() });
     assert_eq!(etcd.range(&all).unwrap(), model::range(&all, &model.states[revision as usize], header));
-    let mut events: Vec<Event> = model.events[revision as usize..].concat();
-    // What was before a compaction is gone.
-    let first = |event: &&mut Event| event.kv.as_ref().unwrap().mod_revision == compacted;
-    events.iter_mut().filter(first).for_each(|event| event.prev_kv = None);
-    assert_eq!(news, News::Events(events));
+    assert_eq!(news, News::Events(model.events[revision as usize..].concat()));
 }
 
 proptest! {
@@ -168,7 +164,7 @@ proptest! {
                 Step::Crash => {
                     engine = engine.crash(0);
                     let again = open(&engine);
-                    prop_assert_eq!(&again.history, &etcd.history, "what is on disk is not what was in memory");
+                    prop_assert_eq!(again.history.readable(), etcd.history.readable(), "what is on disk is not what was in memory");
                     etcd = again;
                 }
             }

@@ -1,13 +1,14 @@
-//! Compaction cancels a watch only if the watch lags and has lost events.
+//! Compaction keeps the recent history, and cancels a watch only if the watch lags too far.
 
-use proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
+use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, WatchCreateRequest};
 
 use super::*;
-use crate::ext::etcd::{News, Watch, backlog};
+use crate::ext::etcd::compaction::MAX_PAST_BYTES;
+use crate::ext::etcd::{News, Watch};
 
-fn watch(etcd: &Etcd<MemEngine>, key: &str, start_revision: i64) -> Watch {
-    let request = WatchCreateRequest { key: key.to_owned().into(), start_revision, ..Default::default() };
-    etcd.watch(&request)
+fn watch(etcd: &Etcd<MemEngine>, start_revision: i64) -> Watch {
+    let RangeRequest { key, range_end, .. } = prefix("k");
+    etcd.watch(&WatchCreateRequest { key, range_end, start_revision, prev_kv: true, ..Default::default() })
 }
 
 fn compact(etcd: &mut Etcd<MemEngine>) {
@@ -19,7 +20,11 @@ fn drain(etcd: &Etcd<MemEngine>, watch: &mut Watch) -> Option<Vec<i64>> {
     let mut revisions = Vec::new();
     while !watch.is_up_to(etcd.revision()) {
         let News::Events(events) = etcd.news(watch) else { return None };
-        revisions.extend(events.into_iter().map(|event| event.kv.unwrap().mod_revision));
+        for event in events {
+            let kv = event.kv.unwrap();
+            assert_eq!(event.prev_kv.is_some(), kv.version != 1, "prev_kv at revision {}", kv.mod_revision);
+            revisions.push(kv.mod_revision);
+        }
     }
     Some(revisions)
 }
@@ -27,39 +32,47 @@ fn drain(etcd: &Etcd<MemEngine>, watch: &mut Watch) -> Option<Vec<i64>> {
 #[test]
 fn a_running_watch_gets_every_event_that_compactions_overtake() {
     let mut etcd = new();
-    etcd.put(&put("busy", "")).unwrap();
-    let (mut from_now, mut resumed) = (watch(&etcd, "busy", 0), watch(&etcd, "busy", 2));
+    etcd.put(&put("k", "")).unwrap();
+    let (mut from_now, mut resumed) = (watch(&etcd, 0), watch(&etcd, 2));
     // Large enough that the events come in several batches.
     let value = "v".repeat(300_000);
     for _ in 0..3 {
-        (0..3).for_each(|_| drop(etcd.put(&put("busy", &value)).unwrap()));
+        (0..3).for_each(|_| drop(etcd.put(&put("k", &value)).unwrap()));
         compact(&mut etcd);
     }
     assert_eq!(drain(&etcd, &mut from_now), Some((3..=11).collect()));
     assert_eq!(drain(&etcd, &mut resumed), Some((2..=11).collect()));
-    assert_eq!(drain(&etcd, &mut watch(&etcd, "busy", 10)), None, "a new watch cannot start before the compaction");
+    assert_eq!(drain(&etcd, &mut watch(&etcd, 10)), None, "a new watch cannot start before the compaction");
+    assert_eq!(drain(&etcd, &mut watch(&etcd, 11)), Some(vec![11]));
+
+    let mut lagging = watch(&etcd, 11);
+    etcd.put(&put("k", "")).unwrap();
+    compact(&mut etcd);
+    etcd.forget_compacted(i64::MAX);
+    assert_eq!(drain(&etcd, &mut lagging), None, "memory keeps only what the owner asks for");
 }
 
 #[test]
-fn automatic_compaction_cancels_a_watch_that_lags_and_spares_an_idle_one() {
-    let mut etcd = new();
-    let (mut idle, mut lagging) = (watch(&etcd, "quiet", 0), watch(&etcd, "busy", 0));
-    let value = "v".repeat(1 << 20);
-    (0..80).for_each(|_| drop(etcd.put(&put("busy", &value)).unwrap()));
-    etcd.put(&put("quiet", "")).unwrap();
+fn automatic_compaction_keeps_the_history_that_fits_and_cancels_only_a_watch_that_lags_further() {
+    let (quota, value) = (4 << 20, "v".repeat(1 << 20));
+    let mut etcd = new().with_quota(quota);
+    let mut lagging = watch(&etcd, 0);
+    let mut write = |count| (0..count).for_each(|_| drop(etcd.put(&put("k", &value)).unwrap()));
+    write(MAX_PAST_BYTES / value.len() + 14);
+    let (newest, readable) = (etcd.revision(), (MAX_PAST_BYTES / value.len()) as i64);
+    assert_eq!(drain(&etcd, &mut watch(&etcd, newest - readable + 4)).map(|all| all.len() as i64), Some(readable - 3));
+    assert_eq!(drain(&etcd, &mut watch(&etcd, newest - readable - 2)), None);
     assert_eq!(drain(&etcd, &mut lagging), None);
-    assert_eq!(drain(&etcd, &mut idle), Some(vec![etcd.revision()]));
 }
 
 #[test]
-fn a_watch_is_cancelled_once_the_key_of_an_unread_event_is_forgotten() {
-    let mut etcd = new();
-    let mut lagging = watch(&etcd, "quiet", 0);
-    etcd.put(&put("quiet", "")).unwrap();
-    let key = "k".repeat(1 << 20);
-    for _ in 0..3 * backlog::MAX_BYTES / key.len() {
-        etcd.put(&put(&key, "")).unwrap();
-        compact(&mut etcd);
-    }
-    assert_eq!(drain(&etcd, &mut lagging), None);
+fn a_running_watch_gets_the_deletion_of_more_than_the_history_can_hold() {
+    let (mut etcd, value, count) = (new(), "v".repeat(1 << 20), (MAX_PAST_BYTES >> 20) + 2);
+    (0..count).for_each(|key| drop(etcd.put(&put(&format!("k{key}"), &value)).unwrap()));
+    let (mut running, RangeRequest { key, range_end, .. }) = (watch(&etcd, 0), prefix("k"));
+    etcd.delete_range(&DeleteRangeRequest { key, range_end, prev_kv: false }).unwrap();
+    let deletion = etcd.revision();
+    (0..3).for_each(|_| drop(etcd.put(&put("other", "")).unwrap()));
+    assert!(etcd.bytes().1 <= MAX_PAST_BYTES);
+    assert_eq!(drain(&etcd, &mut running), Some(vec![deletion; count]));
 }

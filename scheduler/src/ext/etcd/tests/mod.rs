@@ -1,6 +1,7 @@
 //! Tests of the small etcd: any requests against a model of it, and what matters one by one.
 
 mod any_order;
+mod commits;
 mod compaction;
 mod leases;
 mod limits;

@@ -65,7 +65,7 @@ impl Log {
     /// Checks the leader, a new leader, and a follower's views against each other, and returns the number of keys.
     fn agreed_keys(self: &Arc<Self>, etcd: &State, follower: &mut SerializableReader) -> usize {
         let (found, successor) = (etcd.range(&prefix("k")).unwrap(), self.open());
-        assert_eq!((&successor.history, successor.leases()), (&etcd.history, etcd.leases()));
+        assert_eq!((successor.history.readable(), successor.leases()), (etcd.history.readable(), etcd.leases()));
         follower.catch_up(&self.engine.snapshot()).unwrap();
         assert_eq!(follower.range(&prefix("k"), usize::MAX).unwrap(), found);
         assert_eq!(newest_revision(self.engine.clone()).unwrap(), etcd.revision());

@@ -11,8 +11,9 @@ use crate::state::Result;
 impl<E: Engine> Node<E> {
     /// All valid records.
     pub(in crate::shell) fn backup_records(&self) -> Result<Vec<BackupRecord>> {
-        let etcd = self.lock_etcd(QUEUE_TIMEOUT)?;
-        Ok(etcd
+        let leading = self.lock_etcd(QUEUE_TIMEOUT)?;
+        Ok(leading
+            .etcd
             .keys_with_prefix(BACKUP_RECORD_PREFIX)
             .filter_map(|pair| BackupRecord::parse(&pair.key, &pair.value))
             .collect())

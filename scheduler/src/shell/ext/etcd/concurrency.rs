@@ -8,9 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::SortTarget;
+use proto::etcdserverpb::request_op::Request as Operation;
+use proto::etcdserverpb::response_op;
 use proto::etcdserverpb::{
-    DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, ResponseHeader, WatchCreateRequest,
+    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader,
+    TxnRequest, TxnResponse, WatchCreateRequest,
 };
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
@@ -21,11 +25,12 @@ use proto::v3lockpb::lock_server::Lock;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::Engine;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{Etcd, EtcdService};
+use super::subscriptions::Inbox;
+use super::{Etcd, EtcdService, too_many_requests};
 use crate::ext::etcd::keys;
 use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
@@ -78,7 +83,7 @@ impl<E: Engine> Drop for Waiter<E> {
                 // Overload may have cancelled the request, and must not leave its key to become the owner.
                 let _permit = node.lanes.enter_without_timeout(Lane::Etcd).await;
                 // If the release fails, the key expires with its lease.
-                if node.with_etcd(|etcd, _| Ok(leave().then(|| release(etcd, &key)))).is_err() {
+                if node.queue_write_now(|etcd, _| Ok(leave().then(|| release(etcd, &key)))).is_err() {
                     leave();
                 }
             });
@@ -97,34 +102,51 @@ fn queue(name: &Bytes) -> RangeRequest {
     }
 }
 
-/// The owner's key, unless it was deleted or created again since.
-fn owned_key<E: Engine>(etcd: &Etcd<E>, owner: &LeaderKey) -> state::Result<Option<KeyValue>> {
-    let request = RangeRequest { key: owner.key.clone(), ..RangeRequest::default() };
-    Ok(etcd.range(&request)?.kvs.pop().filter(|kv| kv.create_revision == owner.rev))
+fn branch<const N: usize>(operations: [Operation; N]) -> Vec<RequestOp> {
+    operations.map(|operation| RequestOp { request: Some(operation) }).into()
 }
 
-fn release<E: Engine>(etcd: &mut Etcd<E>, owner: &LeaderKey) -> state::Result<()> {
-    if owned_key(etcd, owner)?.is_some() {
-        etcd.delete_range(&DeleteRangeRequest { key: owner.key.clone(), ..DeleteRangeRequest::default() })?;
+/// Runs an operation unless the owner's key was deleted or created again since.
+fn if_owner<E: Engine>(etcd: &mut Etcd<E>, owner: &LeaderKey, operation: Operation) -> state::Result<TxnResponse> {
+    // A missing key would compare equal to revision 0.
+    let target_union = Some(TargetUnion::CreateRevision(if owner.rev == 0 { -1 } else { owner.rev }));
+    let is_owner =
+        Compare { target: CompareTarget::Create as i32, key: owner.key.clone(), target_union, ..Compare::default() };
+    etcd.txn(&TxnRequest { compare: vec![is_owner], success: branch([operation]), failure: Vec::new() })
+}
+
+fn release<E: Engine>(etcd: &mut Etcd<E>, owner: &LeaderKey) -> state::Result<TxnResponse> {
+    let delete = DeleteRangeRequest { key: owner.key.clone(), ..DeleteRangeRequest::default() };
+    if_owner(etcd, owner, Operation::RequestDeleteRange(delete))
+}
+
+/// Writes a key unless it has this value, and returns its create revision.
+fn put_if_different<E: Engine>(etcd: &mut Etcd<E>, put: PutRequest) -> state::Result<i64> {
+    let (key, target_union) = (put.key.clone(), Some(TargetUnion::Value(put.value.clone())));
+    let get = Operation::RequestRange(RangeRequest { key: key.clone(), keys_only: true, ..RangeRequest::default() });
+    let compare = vec![Compare { target: CompareTarget::Value as i32, key, target_union, ..Compare::default() }];
+    let (success, failure) = (branch([get.clone()]), branch([Operation::RequestPut(put), get]));
+    match etcd.txn(&TxnRequest { compare, success, failure })?.responses.pop().and_then(|last| last.response) {
+        Some(response_op::Response::ResponseRange(own)) => Ok(own.kvs[0].create_revision),
+        _ => unreachable!("both branches end with a read"),
     }
-    Ok(())
-}
-
-fn header<E: Engine>(etcd: &Etcd<E>) -> Option<ResponseHeader> {
-    Some(ResponseHeader { revision: etcd.revision(), ..ResponseHeader::default() })
 }
 
 impl<E: Engine> EtcdService<E> {
+    fn header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader { revision: self.0.etcd.subscriptions.revision(), ..ResponseHeader::default() })
+    }
+
     /// Charges a call that waits for changes under `name` like a watch.
     fn reserve_memory(&self, client: Client, name: &Bytes) -> Result<Reservation, Status> {
         let watch = WatchCreateRequest { key: name.clone(), range_end: name.clone(), ..Default::default() };
-        super::watch::reserve_memory(&self.0, client, &watch).map_err(Status::resource_exhausted)
+        super::watch::reserve_memory(&self.0, client, &watch).map_err(too_many_requests)
     }
 
     /// Puts the contender's key. A lease that already has one keeps its position.
-    fn enqueue(&self, client: Client, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
+    async fn enqueue(&self, client: Client, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
         let memory = self.reserve_memory(client, &name)?;
-        let key = self.0.with_etcd(|etcd, now_ms| {
+        let enqueued = self.0.write_etcd(Lane::Etcd, |etcd, now_ms| {
             let lease = match lease {
                 0 => {
                     let id = rand::random_range(1..=i64::MAX);
@@ -133,35 +155,29 @@ impl<E: Engine> EtcdService<E> {
                 lease => lease,
             };
             let key = Bytes::from([&name[..], format!("/{lease:x}").as_bytes()].concat());
-            let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-            let known = etcd.range(&own)?.kvs.pop();
-            let rev = match known {
-                Some(known) if known.value == value => known.create_revision,
-                known => {
-                    let response = etcd.put(&PutRequest { key: key.clone(), value, lease, ..PutRequest::default() })?;
-                    known.map_or(response.header.unwrap_or_default().revision, |known| known.create_revision)
-                }
-            };
+            let rev = put_if_different(etcd, PutRequest { key: key.clone(), value, lease, ..PutRequest::default() })?;
             let key = LeaderKey { name: name.clone(), key, rev, lease };
             self.0.etcd.contenders.join(&key);
-            Ok(key)
-        })?;
-        Ok(Waiter { node: self.0.clone(), name, key, is_owner: false, _memory: memory })
+            // It exists before the commit, so that a cancellation during the wait deletes the key.
+            Ok(Waiter { node: self.0.clone(), name, key, is_owner: false, _memory: memory })
+        });
+        enqueued.await
     }
 
     /// Waits until all older keys are deleted, and returns the proof of ownership.
     async fn wait_for_turn(&self, mut waiter: Waiter<E>) -> Result<LeaderKey, Status> {
         loop {
-            let wake = Arc::<Notify>::default();
+            let inbox = Arc::<Inbox>::default();
             let older = RangeRequest { max_create_revision: waiter.key.rev, keys_only: true, ..queue(&waiter.name) };
-            let (queue, _subscriptions) = self.0.with_etcd(|etcd, _| {
+            let find = self.0.read_etcd(Lane::Etcd, |etcd, _| {
                 let queue = etcd.range(&older)?.kvs;
                 // Only its own key and its predecessor's matter, so a release wakes one waiter.
                 let subscribe =
-                    |kv: &KeyValue| self.0.etcd.subscriptions.subscribe(keys(&kv.key, &Bytes::new()), &wake);
+                    |kv: &KeyValue| self.0.etcd.subscriptions.subscribe(&keys(&kv.key, &Bytes::new()), &inbox);
                 let subscriptions: Vec<_> = queue.iter().rev().take(2).map(subscribe).collect();
                 Ok((queue, subscriptions))
-            })?;
+            });
+            let (queue, _subscriptions) = find.await?;
             if queue.last().is_none_or(|last| last.key != waiter.key.key) {
                 return Err(Status::failed_precondition(
                     "the lease expired or was revoked while the client was waiting",
@@ -175,7 +191,7 @@ impl<E: Engine> EtcdService<E> {
             drop(queue);
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
-                () = wake.notified() => {}
+                () = inbox.wait() => {}
             }
         }
     }
@@ -186,14 +202,15 @@ impl<E: Engine> Lock for EtcdService<E> {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let client = request.remote_addr();
         let LockRequest { name, lease } = request.into_inner();
-        let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(client, name, lease, Bytes::new())?).await?;
-        self.0.answer_etcd(client, |etcd, _| Ok(LockResponse { header: header(etcd), key }))
+        let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(client, name, lease, Bytes::new()).await?).await?;
+        Ok(Response::new(self.0.complete(LockResponse { header: self.header(), key })))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
         let client = request.remote_addr();
         let request = DeleteRangeRequest { key: request.into_inner().key, ..DeleteRangeRequest::default() };
-        self.0.answer_etcd(client, |etcd, _| Ok(UnlockResponse { header: etcd.delete_range(&request)?.header }))
+        let unlock = |etcd: &mut Etcd<E>, _| Ok(UnlockResponse { header: etcd.delete_range(&request)?.header });
+        self.0.answer_write(Lane::Etcd, client, unlock).await
     }
 }
 
@@ -202,24 +219,24 @@ impl<E: Engine> Election for EtcdService<E> {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
         let client = request.remote_addr();
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let leader = Some(self.wait_for_turn(self.enqueue(client, name, lease, value)?).await?);
-        self.0.answer_etcd(client, |etcd, _| Ok(CampaignResponse { header: header(etcd), leader }))
+        let leader = Some(self.wait_for_turn(self.enqueue(client, name, lease, value).await?).await?);
+        Ok(Response::new(self.0.complete(CampaignResponse { header: self.header(), leader })))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
         let ProclaimRequest { leader, value } = request.into_inner();
-        let LeaderKey { key, lease, .. } = leader.clone().unwrap_or_default();
-        let put = PutRequest { key, value, lease, ..PutRequest::default() };
-        let response = self.0.with_etcd(|etcd, _| {
-            let is_leader = owned_key(etcd, &leader.unwrap_or_default())?.is_some();
-            is_leader.then(|| etcd.put(&put)).transpose()
-        })?;
-        let response = response.ok_or_else(|| Status::failed_precondition("election: not leader"))?;
+        let leader = leader.unwrap_or_default();
+        let put = PutRequest { key: leader.key.clone(), value, lease: leader.lease, ..PutRequest::default() };
+        let proclaim = |etcd: &mut Etcd<E>, _| if_owner(etcd, &leader, Operation::RequestPut(put));
+        let response = self.0.write_etcd(Lane::Etcd, proclaim).await?;
+        if !response.succeeded {
+            return Err(Status::failed_precondition("election: not leader"));
+        }
         Ok(Response::new(self.0.complete(ProclaimResponse { header: response.header })))
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let response = self.0.with_etcd(|etcd, _| self.find_leader(etcd, &request.get_ref().name))?;
+        let response = self.0.read_etcd(Lane::Etcd, |etcd, _| self.find_leader(etcd, &request.get_ref().name)).await?;
         response.map(Response::new).ok_or_else(|| Status::not_found("election: no leader"))
     }
 
@@ -242,10 +259,8 @@ impl<E: Engine> Election for EtcdService<E> {
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
         let client = request.remote_addr();
         let leader = request.into_inner().leader.unwrap_or_default();
-        self.0.answer_etcd(client, |etcd, _| {
-            release(etcd, &leader)?;
-            Ok(ResignResponse { header: header(etcd) })
-        })
+        let resign = |etcd: &mut Etcd<E>, _| Ok(ResignResponse { header: release(etcd, &leader)?.header });
+        self.0.answer_write(Lane::Etcd, client, resign).await
     }
 }
 
@@ -265,14 +280,14 @@ impl<E: Engine> EtcdService<E> {
     ) -> Result<(), Status> {
         let (contenders, mut last_sent) = (queue(name), None);
         loop {
-            let wake = Arc::<Notify>::default();
-            let find = self.0.queue_for_etcd(|etcd| {
+            let inbox = Arc::<Inbox>::default();
+            let find = self.0.read_etcd(Lane::Etcd, |etcd, _| {
                 let now = self.find_leader(etcd, name)?;
                 let relevant = match now.as_ref().and_then(|now| now.kv.as_ref()) {
                     Some(leader) => keys(&leader.key, &Bytes::new()),
                     None => keys(&contenders.key, &contenders.range_end),
                 };
-                Ok((now, self.0.etcd.subscriptions.subscribe(relevant, &wake)))
+                Ok((now, self.0.etcd.subscriptions.subscribe(&relevant, &inbox)))
             });
             let (now, _subscription) = find.await?;
             if let Some(now) = now.filter(|now| now.kv != last_sent) {
@@ -284,7 +299,7 @@ impl<E: Engine> EtcdService<E> {
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
                 () = responses.closed() => return Ok(()),
-                () = wake.notified() => {}
+                () = inbox.wait() => {}
             }
         }
     }
@@ -299,7 +314,7 @@ mod tests {
     use crate::shell::access::{BUSY, QUEUE_TIMEOUT};
     use crate::shell::{Identity, ServeOptions, clock::SystemClock, server};
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_cancelled_lock_is_released_although_writes_are_rejected_for_overload() {
         let options = ServeOptions {
             identity: Identity { name: "test".into(), advertise_addr: "127.0.0.1:0".into() },
@@ -313,20 +328,31 @@ mod tests {
         let (node, _threads) =
             server::open(engine, &options, Default::default(), &Default::default(), stopped, &log).await.unwrap();
         node.replica.view().wait_for(|view| view.leads).await.unwrap();
+        tokio::spawn(crate::shell::ext::etcd::keep_committing(node.clone()));
         let service = EtcdService(node.clone());
-        let lock = || timeout(QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
+        let lock = || timeout(6 * QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
         let key = lock().await.unwrap().unwrap().into_inner().key;
 
+        let mut waiting = Box::pin(service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
+        let mut revisions = node.etcd.subscriptions.revisions();
+        revisions.mark_unchanged();
+        tokio::select! {
+            _ = &mut waiting => panic!("it waits for the owner until it is cancelled"),
+            _ = revisions.changed() => {}
+        }
+        // Not before, because a paused clock would jump while a commit waits for the disk's thread.
+        tokio::time::pause();
         let mut overload = Vec::new();
         while let Ok(permit) = node.lanes.enter(Lane::Etcd).await {
             overload.push(permit);
         }
-        lock().await.expect_err("it waits for the owner until it is cancelled");
+        drop(waiting);
         // The second write queues behind the release, so the overload outlasts a timeout of that.
         for _ in 0..2 {
             assert_eq!(service.put(Request::new(PutRequest::default())).await.unwrap_err().message(), BUSY);
         }
         drop(overload);
+        tokio::time::resume();
         service.unlock(Request::new(UnlockRequest { key })).await.unwrap();
         lock().await.expect("the cancelled request does not own the lock").unwrap();
     }

@@ -16,7 +16,7 @@ use crate::state::{Error, Result};
 
 /// Bounds the problems that one response lists.
 const MAX_MARKERS: usize = 10;
-/// How long the health report waits for writes, which take long just when it is needed.
+/// How long the health report waits for a large request, or for the state to load.
 const WRITE_WAIT: Duration = Duration::from_millis(500);
 
 impl<E: Engine> Node<E> {
@@ -25,7 +25,7 @@ impl<E: Engine> Node<E> {
         self.first_pairs(RESTORE_MARKER_PREFIX.into(), RESTORE_RECEIPT_PREFIX.into(), WRITE_WAIT)
     }
 
-    /// The first valid records. The caller has just waited for writes.
+    /// The first valid records. The caller has just waited for the state.
     pub(in crate::shell) fn pruning_records(&self) -> Result<Vec<PruningRecord>> {
         let end = format!("{}~", pruning_record::PREFIX);
         let pairs = self.first_pairs(pruning_record::PREFIX.into(), end.into(), WRITE_WAIT / 10)?;
@@ -37,9 +37,9 @@ impl<E: Engine> Node<E> {
         // Clients that exhaust the memory for responses must not disable the health report.
         let limit = MAX_MARKERS * MAX_MESSAGE_BYTES;
         let response = match self.lock_etcd(wait) {
-            Ok(mut etcd) => {
-                etcd.limit_answers(limit);
-                etcd.range(&request)
+            Ok(mut leading) => {
+                leading.etcd.limit_answers(limit);
+                leading.etcd.range(&request)
             }
             Err(Error::Storage(storage::Error::Region(cause))) if cause.server_is_busy.is_some() => blocking(|| {
                 let mut local = self.etcd.local.lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,7 +9,7 @@ use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
-use crate::ext::etcd::SerializableReader;
+use crate::ext::etcd::{SerializableReader, only_reads};
 use crate::shell::lanes::Lane;
 use crate::state::Error;
 
@@ -31,10 +31,7 @@ impl<E: Engine> Kv for EtcdService<E> {
                 Ok(answer)
             });
         }
-        let mut answer = {
-            let _permit = self.0.lanes.enter(lane_of(&request.key)).await?;
-            self.0.answer_etcd(client, |etcd, _| etcd.range(&request))?
-        };
+        let mut answer = self.0.answer_read(lane_of(&request.key), client, |etcd, _| etcd.range(&request)).await?;
         if let Some(keyspace) = safe_point_scope(&request) {
             let _permit = self.0.lanes.enter(Lane::Clients).await?;
             // A keyspace that does not exist has no safe point.
@@ -51,16 +48,16 @@ impl<E: Engine> Kv for EtcdService<E> {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         super::tidb_version::check(request.get_ref())?;
-        let _permit = self.0.lanes.enter(lane_of(&request.get_ref().key)).await?;
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.put(request.get_ref()))
+        let lane = lane_of(&request.get_ref().key);
+        self.0.answer_write(lane, request.remote_addr(), |etcd, _| etcd.put(request.get_ref())).await
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let _permit = self.0.lanes.enter(lane_of(&request.get_ref().key)).await?;
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.delete_range(request.get_ref()))
+        let lane = lane_of(&request.get_ref().key);
+        self.0.answer_write(lane, request.remote_addr(), |etcd, _| etcd.delete_range(request.get_ref())).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
@@ -69,13 +66,14 @@ impl<E: Engine> Kv for EtcdService<E> {
             return self.0.answer_locally(request.remote_addr(), |local, room| local.txn(request.get_ref(), room));
         }
         let lane = request.get_ref().compare.first().map_or(Lane::Etcd, |compare| lane_of(&compare.key));
-        let _permit = self.0.lanes.enter(lane).await?;
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.txn(request.get_ref()))
+        if only_reads(request.get_ref()) {
+            return self.0.answer_read(lane, request.remote_addr(), |etcd, _| etcd.txn(request.get_ref())).await;
+        }
+        self.0.answer_write(lane, request.remote_addr(), |etcd, _| etcd.txn(request.get_ref())).await
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        let _permit = self.0.lanes.enter(Lane::Etcd).await?;
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.compact(request.get_ref()))
+        self.0.answer_write(Lane::Etcd, request.remote_addr(), |etcd, _| etcd.compact(request.get_ref())).await
     }
 }
 

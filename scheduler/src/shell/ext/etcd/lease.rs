@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::EtcdService;
 use crate::group::not_leading;
+use crate::shell::access::QUEUE_TIMEOUT;
 use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::streams::{Answers, serve};
@@ -29,14 +30,14 @@ impl<E: Engine> Lease for EtcdService<E> {
         if request.id == 0 {
             request.id = rand::random_range(1..=i64::MAX);
         }
-        self.0.answer_etcd(client, |etcd, now_ms| etcd.grant(&request, now_ms))
+        self.0.answer_write(Lane::Etcd, client, |etcd, now_ms| etcd.grant(&request, now_ms)).await
     }
 
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| etcd.revoke(request.get_ref().id))
+        self.0.answer_write(Lane::Etcd, request.remote_addr(), |etcd, _| etcd.revoke(request.get_ref().id)).await
     }
 
     type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
@@ -52,18 +53,19 @@ impl<E: Engine> Lease for EtcdService<E> {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        self.0.answer_etcd(request.remote_addr(), |etcd, now_ms| Ok(etcd.time_to_live(request.get_ref(), now_ms)))
+        let (client, request) = (request.remote_addr(), request.into_inner());
+        self.0.answer_read(Lane::Etcd, client, |etcd, now_ms| Ok(etcd.time_to_live(&request, now_ms))).await
     }
 
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        self.0.answer_etcd(request.remote_addr(), |etcd, _| Ok(etcd.leases()))
+        self.0.answer_read(Lane::Etcd, request.remote_addr(), |etcd, _| Ok(etcd.leases())).await
     }
 }
 
-/// Renews a lease without the state's mutex, which each write holds until its commit.
+/// Renews a lease without the state's mutex, which a large request can hold for seconds.
 fn on_keep_alive<E: Engine>(
     node: &Node<E>,
     request: LeaseKeepAliveRequest,
@@ -74,7 +76,7 @@ fn on_keep_alive<E: Engine>(
     let loaded = node.etcd.deadlines.lock().clone();
     let deadlines = match loaded {
         Some((of, deadlines)) if of == session => deadlines,
-        _ => node.with_etcd(|etcd, _| Ok(etcd.deadlines()))?,
+        _ => node.lock_etcd(QUEUE_TIMEOUT).map_err(|error| node.refuse_etcd(error))?.etcd.deadlines(),
     };
     let ttl = deadlines.renew(request.id, node.replica.now_ms()).unwrap_or(0);
     // Clients count the TTL from the response. If this scheduler has stalled since the first check, a new leader may
@@ -90,14 +92,18 @@ fn on_keep_alive<E: Engine>(
 pub(crate) async fn end_leases<E: Engine>(node: Arc<Node<E>>) {
     let (mut stop, view) = (node.stop.clone(), node.replica.view());
     while tokio::time::timeout(LOOK, stop.wait_for(|stopped| *stopped)).await.is_err() {
+        // It frees the history that watches have read since the last write.
+        node.wake_etcd_committer();
         if !view.borrow().leads {
             continue;
         }
         // What fails is tried again, by whoever leads then.
-        let Ok(overdue) = node.with_etcd(|etcd, now_ms| Ok(etcd.overdue(now_ms))) else { continue };
-        for id in overdue {
+        let overdue = node.read_etcd(Lane::ReservedKeys, |etcd, now_ms| Ok(etcd.overdue(now_ms))).await;
+        for id in overdue.unwrap_or_default() {
             // One at a time, so that clients get their turn.
-            drop(node.with_etcd(|etcd, now_ms| etcd.expire(id, now_ms)));
+            if node.queue_write(Lane::ReservedKeys, |etcd, now_ms| etcd.expire(id, now_ms)).await.is_err() {
+                break;
+            }
         }
     }
 }

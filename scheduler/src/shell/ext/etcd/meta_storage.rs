@@ -11,14 +11,15 @@ use proto::meta_storagepb::metastorage_server::MetaStorage;
 use proto::meta_storagepb::*;
 use proto::pdpb;
 use storage::Engine;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
-use super::subscriptions::SubscribedWatch;
+use super::subscriptions::{Inbox, SubscribedWatch};
 use super::watch::{OUTGOING, reserve_memory};
 use crate::ext::etcd::News;
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::streams::Answers;
 
@@ -61,14 +62,15 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (client, wake) = (request.remote_addr(), Arc::<Notify>::default());
+        let (client, inbox) = (request.remote_addr(), Arc::<Inbox>::default());
         let WatchRequest { header, key, range_end, start_revision, prev_kv } = request.into_inner();
         self.check_cluster(header)?;
         if start_revision < 0 {
             return Err(Status::invalid_argument("start_revision must not be negative"));
         }
         let request = WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
-        let watch = self.0.queue_for_etcd(|etcd| Ok(self.0.etcd.subscriptions.watch(etcd, &request, &wake))).await?;
+        let subscriptions = &self.0.etcd.subscriptions;
+        let watch = self.0.read_etcd(Lane::Etcd, |etcd, _| Ok(subscriptions.watch(etcd, &request, &inbox, 0))).await?;
         if watch.is_empty() {
             return Err(Status::invalid_argument("the range is empty: range_end must be greater than key"));
         }
@@ -78,7 +80,7 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
         tokio::spawn(async move {
             let _room = room;
             let outcome = tokio::select! {
-                outcome = send_events(&node, watch, &wake, &responses) => outcome,
+                outcome = send_events(&node, watch, &inbox, &responses) => outcome,
                 status = node.deposed() => Err(status),
                 () = responses.closed() => Ok(()),
             };
@@ -106,14 +108,16 @@ fn header_from(header: Option<etcdserverpb::ResponseHeader>) -> Option<ResponseH
 async fn send_events<E: Engine>(
     node: &Node<E>,
     mut watch: SubscribedWatch,
-    wake: &Notify,
+    inbox: &Inbox,
     responses: &Responses,
 ) -> Result<(), Status> {
     loop {
         while watch.is_up_to(node.etcd.subscriptions.revision()) {
-            wake.notified().await;
+            inbox.wait().await;
         }
-        let (news, revision) = node.queue_for_etcd(|etcd| Ok((watch.news(etcd), etcd.revision()))).await?;
+        let (news, revision) = node
+            .read_etcd(Lane::Etcd, |etcd, _| Ok((watch.news_up_to(etcd, etcd.revision()), etcd.revision())))
+            .await?;
         let header = |error| Some(ResponseHeader { cluster_id: node.cluster_id, revision, error });
         let response = match news {
             News::Events(events) => WatchResponse { header: header(None), compact_revision: 0, events },

@@ -5,10 +5,11 @@
 //! | KV, Watch, Lease, Lock, Election; PD's MetaStorage | the scheduler that leads; the others pass calls and streams on to it (`to_leader.rs`) |
 //! | serializable reads of KV; Cluster, Maintenance, Auth | whoever is asked, but a linearizable `MemberList` is for the leader (`route.rs`) |
 //!
-//! A task on every scheduler ends the leases whose time is over, while it leads.
+//! While a scheduler leads, one task commits the writes (`commits.rs`), and another ends expired leases.
 
 mod answers;
 mod backup_records;
+mod commits;
 mod concurrency;
 mod health_records;
 mod kv;
@@ -24,23 +25,24 @@ mod usage;
 mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use parking_lot::MappedMutexGuard;
 use prost::Message;
 use proto::etcdserverpb::{self, ResponseHeader};
 use proto::{v3electionpb, v3lockpb};
 use storage::Engine;
+use tonic::metadata::MetadataValue;
 use tonic::{Response, Status};
 
 use self::answers::{AnswerMemory, Taken};
+pub(crate) use self::commits::keep_committing;
+use self::commits::{Leading, STOPPED, Signals};
 pub(crate) use self::lease::end_leases;
 pub(crate) use self::links::Links;
 use self::subscriptions::Subscriptions;
 pub(crate) use self::to_leader::{ToLeader, remote_address};
 use crate::ext::etcd::{self, Deadlines, MAX_REQUEST_BYTES, Refusal, SerializableReader, Usage};
 use crate::group::Replicated;
-use crate::shell::access::{Loaded, QUEUE_TIMEOUT};
+use crate::shell::access::Loaded;
 use crate::shell::config::EtcdQuota;
 use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
@@ -60,8 +62,9 @@ pub(crate) struct EtcdService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 /// What a scheduler has in memory of it.
 pub(crate) struct EtcdState<E> {
-    loaded: Loaded<Etcd<E>>,
-    /// Apart from `loaded`, which a write holds while it waits for a quorum.
+    loaded: Loaded<Leading<E>>,
+    signals: Signals,
+    /// Apart from `loaded`, which only a leader has.
     local: Mutex<SerializableReader>,
     /// Those of the loaded state, and its session.
     deadlines: Loaded<Deadlines>,
@@ -77,6 +80,7 @@ impl<E> EtcdState<E> {
     pub(crate) fn new(quota: EtcdQuota) -> Self {
         Self {
             loaded: Loaded::default(),
+            signals: Signals::default(),
             local: Mutex::default(),
             deadlines: Loaded::default(),
             usage: Loaded::default(),
@@ -126,41 +130,7 @@ answers!(v3electionpb: CampaignResponse, LeaderResponse, ProclaimResponse, Resig
 answers!(v3lockpb: LockResponse, UnlockResponse);
 
 impl<E: Engine> Node<E> {
-    /// Locks the etcd state within `timeout`, and loads it if the session is new.
-    fn lock_etcd(&self, timeout: Duration) -> Result<MappedMutexGuard<'_, Etcd<E>>> {
-        let mut new_session = None;
-        let mut etcd = self.in_session(&self.etcd.loaded, timeout, |engine| {
-            new_session = Some(engine.session());
-            Ok(Etcd::open(engine, self.replica.now_ms())?.with_quota(self.etcd.quota.bytes()))
-        })?;
-        self.etcd.subscriptions.publish(&*etcd);
-        if let Some(session) = new_session {
-            *self.etcd.deadlines.lock() = Some((session, etcd.deadlines()));
-            self.publish_etcd_usage(new_session, etcd.usage());
-        }
-        // The previous caller's limit was that of its connection.
-        etcd.limit_answers(usize::MAX);
-        Ok(etcd)
-    }
-
-    /// [`Node::with_etcd`] for a task that is not in a lane yet.
-    async fn queue_for_etcd<R>(&self, call: impl FnOnce(&mut Etcd<E>) -> Result<R>) -> std::result::Result<R, Status> {
-        let _permit = self.lanes.enter(Lane::Etcd).await?;
-        self.with_etcd(|etcd, _| call(etcd))
-    }
-
-    /// Runs a call on the etcd state, with the time for its leases.
-    ///
-    /// # Errors
-    /// As etcd's clients know them.
-    fn with_etcd<R>(&self, call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>) -> std::result::Result<R, Status> {
-        let mut etcd = self.lock_etcd(QUEUE_TIMEOUT).map_err(|error| self.refuse_etcd(error))?;
-        let outcome = call(&mut etcd, self.replica.now_ms());
-        self.etcd.subscriptions.publish(&*etcd);
-        self.publish_etcd_usage(None, etcd.usage());
-        outcome.map_err(|error| self.refuse_etcd(error))
-    }
-
+    /// The error as etcd's clients know it.
     fn refuse_etcd(&self, error: Error) -> Status {
         match error {
             Error::Etcd(refusal) => refuse(refusal),
@@ -190,22 +160,40 @@ impl<E: Engine> Node<E> {
         let (mut stop, mut view) = (self.stop.clone(), self.replica.view());
         tokio::select! {
             _ = view.wait_for(|view| !view.leads) => Status::unavailable("etcdserver: leader changed"),
-            _ = stop.wait_for(|stopped| *stopped) => Status::unavailable("etcdserver: server stopped"),
+            _ = stop.wait_for(|stopped| *stopped) => Status::unavailable(STOPPED),
         }
     }
 
-    fn answer_etcd<A: Answer>(
+    /// Responds with the result of [`Node::read_etcd`].
+    async fn answer_read<A: Answer>(
         &self,
+        lane: Lane,
         client: Client,
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<A>,
     ) -> std::result::Result<Response<A>, Status> {
-        let (answer, taken) = self.with_etcd(|etcd, now_ms| {
-            let room = self.etcd.answers.largest(client);
-            etcd.limit_answers(room);
-            let answer = call(etcd, now_ms).map_err(|error| self.etcd.answers.finalize(error, room))?;
-            let taken = self.etcd.answers.take(client, answer.encoded_len());
-            Ok((answer, taken))
-        })?;
+        self.read_etcd(lane, |etcd, now_ms| self.within_quota(etcd, client, |etcd| call(etcd, now_ms))).await
+    }
+
+    /// Responds with the result of [`Node::write_etcd`].
+    async fn answer_write<A: Answer>(
+        &self,
+        lane: Lane,
+        client: Client,
+        call: impl FnOnce(&mut Etcd<E>, u64) -> Result<A>,
+    ) -> std::result::Result<Response<A>, Status> {
+        self.write_etcd(lane, |etcd, now_ms| self.within_quota(etcd, client, |etcd| call(etcd, now_ms))).await
+    }
+
+    fn within_quota<A: Answer>(
+        &self,
+        etcd: &mut Etcd<E>,
+        client: Client,
+        call: impl FnOnce(&mut Etcd<E>) -> Result<A>,
+    ) -> Result<Response<A>> {
+        let room = self.etcd.answers.largest(client);
+        etcd.limit_answers(room);
+        let answer = call(etcd).map_err(|error| self.etcd.answers.finalize(error, room))?;
+        let taken = self.etcd.answers.take(client, answer.encoded_len());
         Ok(self.respond(answer, taken))
     }
 
@@ -215,7 +203,7 @@ impl<E: Engine> Node<E> {
         client: Client,
         read: impl FnOnce(&mut SerializableReader, usize) -> Result<A>,
     ) -> std::result::Result<Response<A>, Status> {
-        // The first read, and the first after a compaction, load the whole history.
+        // The first read loads the whole history.
         let outcome = blocking(|| {
             if let Some(outdated) = self.replica.with_member(|member| member.outdated_error()) {
                 return Err(outdated.into());
@@ -237,7 +225,17 @@ impl<E: Engine> Node<E> {
     }
 }
 
-fn refuse(refusal: Refusal) -> Status {
+/// Clients compare etcd's whole text, so the cause goes into the metadata.
+pub(crate) fn too_many_requests(cause: &str) -> Status {
+    const TEXT: &str = "etcdserver: too many requests";
+    let mut status = Status::resource_exhausted(TEXT);
+    if let Ok(cause) = MetadataValue::try_from(cause.trim_start_matches(TEXT).trim_start_matches(": ")) {
+        status.metadata_mut().insert("tinykv-cause", cause);
+    }
+    status
+}
+
+pub(crate) fn refuse(refusal: Refusal) -> Status {
     let status = match refusal {
         Refusal::EmptyKey
         | Refusal::KeyNotFound
@@ -248,7 +246,8 @@ fn refuse(refusal: Refusal) -> Status {
         | Refusal::DuplicateKey
         | Refusal::TooLarge => Status::invalid_argument,
         Refusal::Compacted | Refusal::FutureRevision | Refusal::TtlTooLarge => Status::out_of_range,
-        Refusal::NoSpace | Refusal::TooManyLeases | Refusal::TooManyAnswers => Status::resource_exhausted,
+        Refusal::NoSpace => Status::resource_exhausted,
+        Refusal::TooManyLeases | Refusal::TooManyAnswers => return too_many_requests(&refusal.to_string()),
         Refusal::LeaseNotFound => Status::not_found,
         Refusal::LeaseExists => Status::failed_precondition,
     };

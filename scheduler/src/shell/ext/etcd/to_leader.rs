@@ -25,6 +25,7 @@ use tonic::transport::Channel;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use super::answers::follow;
+use super::commits::STOPPED;
 use super::links::{Checkout, Links};
 use super::route;
 use crate::shell::node::Node;
@@ -99,8 +100,17 @@ where
                 Err(status) => return Ok(status.into_http()),
             };
             let link = Arc::new(links.check_out(remote_address(&request)));
-            let Some(leader) = find_leader(&node, &link).await else {
-                return Ok(Status::unavailable("etcdserver: no leader").into_http());
+            let (mut stop, is_patient) = (node.stop.clone(), outlasts_outages(&request));
+            let leader = loop {
+                let found = tokio::select! {
+                    found = find_leader(&node, &link) => found,
+                    _ = stop.wait_for(|stopped| *stopped) => return Ok(Status::unavailable(STOPPED).into_http()),
+                };
+                match found {
+                    Some(leader) => break leader,
+                    None if is_patient => {}
+                    None => return Ok(Status::unavailable("etcdserver: no leader").into_http()),
+                }
             };
             match leader {
                 Some(channel) => Ok(forward(channel, link, request).await),
@@ -108,6 +118,13 @@ where
             }
         })
     }
+}
+
+/// Whether a call waits for a leader however long it takes. etcd's clients end a watch for good at `no leader`, so
+/// etcd sends that only to a watch that asks for it.
+fn outlasts_outages(request: &http::Request<Body>) -> bool {
+    let requires_leader = request.headers().get("hasleader").is_some_and(|value| value == "true");
+    request.uri().path() == "/etcdserverpb.Watch/Watch" && !requires_leader
 }
 
 pub(crate) fn remote_address<B>(request: &http::Request<B>) -> Option<SocketAddr> {

@@ -12,14 +12,15 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::watch_server::Watch as WatchService;
 use proto::etcdserverpb::{Event, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use storage::Engine;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::subscriptions::SubscribedWatch;
+use super::subscriptions::{Inbox, SubscribedWatch};
 use super::{Etcd, EtcdService};
 use crate::ext::etcd::{MAX_REQUEST_BYTES, News, Refusal};
+use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
 use crate::shell::quota::{Client, Reservation};
 use crate::shell::streams::Answers;
@@ -42,7 +43,7 @@ impl<E: Engine> WatchService for EtcdService<E> {
         let stream = Stream {
             node: self.0.clone(),
             client: request.remote_addr(),
-            wake: Arc::default(),
+            inbox: Arc::default(),
             watches: BTreeMap::new(),
             next_id: 0,
             answers: answers.clone(),
@@ -97,8 +98,7 @@ impl From<Status> for End {
 struct Stream<E: Engine> {
     node: Arc<Node<E>>,
     client: Client,
-    /// Notified when one of the watches may have events.
-    wake: Arc<Notify>,
+    inbox: Arc<Inbox>,
     watches: BTreeMap<i64, Watcher>,
     next_id: i64,
     answers: mpsc::Sender<Result<WatchResponse, Status>>,
@@ -108,7 +108,7 @@ impl<E: Engine> Stream<E> {
     async fn run(mut self, mut requests: Streaming<WatchRequest>) -> Result<(), End> {
         let node = self.node.clone();
         let mut deposed = std::pin::pin!(node.deposed());
-        let (mut revisions, wake) = (self.node.etcd.subscriptions.revisions(), self.wake.clone());
+        let (mut revisions, inbox) = (self.node.etcd.subscriptions.revisions(), self.inbox.clone());
         let mut progress = interval_at(Instant::now() + PROGRESS, PROGRESS);
         let answers = self.answers.clone();
         let (mut listens, mut asked) = (true, false);
@@ -122,7 +122,7 @@ impl<E: Engine> Stream<E> {
                     None => listens = false,
                 },
                 _ = revisions.changed(), if asked => {}
-                () = wake.notified() => {}
+                () = inbox.wait() => {}
                 _ = progress.tick() => self.send_progress().await?,
             }
             let revision = *revisions.borrow_and_update();
@@ -158,15 +158,20 @@ impl<E: Engine> Stream<E> {
     }
 
     async fn revision(&self) -> Result<i64, Status> {
-        self.node.queue_for_etcd(|etcd| Ok(etcd.revision())).await
+        self.node.read_etcd(Lane::Etcd, |etcd, _| Ok(etcd.revision())).await
     }
 
     async fn create(&mut self, request: &WatchCreateRequest) -> Result<(), End> {
         let subscriptions = &self.node.etcd.subscriptions;
-        let start = |etcd: &mut Etcd<E>| Ok((subscriptions.watch(etcd, request, &self.wake), etcd.revision()));
-        let (watch, revision) = self.node.queue_for_etcd(start).await?;
-        let (watch_id, cancel_reason) = match self.add(request, watch) {
-            Ok(watch_id) => (watch_id, String::new()),
+        let watch_id = match request.watch_id {
+            0 => (self.next_id..).find(|id| !self.watches.contains_key(id)).unwrap_or(NO_WATCH),
+            chosen => chosen,
+        };
+        let start =
+            |etcd: &mut Etcd<E>, _| Ok((subscriptions.watch(etcd, request, &self.inbox, watch_id), etcd.revision()));
+        let (watch, revision) = self.node.read_etcd(Lane::Etcd, start).await?;
+        let (watch_id, cancel_reason) = match self.add(watch_id, request, watch) {
+            Ok(()) => (watch_id, String::new()),
             Err(reason) => (NO_WATCH, reason),
         };
         let canceled = watch_id == NO_WATCH;
@@ -174,27 +179,20 @@ impl<E: Engine> Stream<E> {
         self.send(revision, answer).await
     }
 
-    /// Returns the watch's id, or why there is none.
-    fn add(&mut self, request: &WatchCreateRequest, watch: SubscribedWatch) -> Result<i64, String> {
+    /// The error is the reason for the client.
+    fn add(&mut self, id: i64, request: &WatchCreateRequest, watch: SubscribedWatch) -> Result<(), String> {
         if request.start_revision < 0 {
             return Err(Refusal::Compacted.to_string());
         }
         if watch.is_empty() {
             return Err("mvcc: watcher range is empty".to_owned());
         }
-        let id = match request.watch_id {
-            0 => {
-                while self.watches.contains_key(&self.next_id) {
-                    self.next_id += 1;
-                }
-                self.next_id += 1;
-                self.next_id - 1
-            }
-            taken if self.watches.contains_key(&taken) || taken == NO_WATCH => {
-                return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
-            }
-            id => id,
-        };
+        if id == NO_WATCH || self.watches.contains_key(&id) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+        }
+        if request.watch_id == 0 {
+            self.next_id = id + 1;
+        }
         let room = reserve_memory(&self.node, self.client, request)?;
         let followed = Watcher {
             watch,
@@ -205,21 +203,22 @@ impl<E: Engine> Stream<E> {
             _room: room,
         };
         self.watches.insert(id, followed);
-        Ok(id)
+        Ok(())
     }
 
     /// Sends one batch of events to each watch that has some up to this revision. If a progress notification for it is
     /// due, newer events wait: the notification would move the client back to before them.
     async fn send_events(&mut self, revision: i64, is_progress_due: bool) -> Result<(), End> {
-        let behind = self.watches.iter_mut().filter_map(|(id, it)| (!it.watch.is_up_to(revision)).then_some(*id));
-        let behind: Vec<i64> = behind.collect();
-        for watch_id in behind {
+        for watch_id in self.inbox.take() {
             let Some(followed) = self.watches.get_mut(&watch_id) else { continue };
-            let read = |etcd: &mut Etcd<E>| {
+            if followed.watch.is_up_to(revision) {
+                continue;
+            }
+            let read = |etcd: &mut Etcd<E>, _| {
                 let now = if is_progress_due { revision } else { etcd.revision() };
                 Ok((followed.watch.news_up_to(etcd, now), now))
             };
-            let (news, now) = self.node.queue_for_etcd(read).await?;
+            let (news, now) = self.node.read_etcd(Lane::Etcd, read).await?;
             match news {
                 News::Events(events) if events.is_empty() => {}
                 News::Events(events) => {
