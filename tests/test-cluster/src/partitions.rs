@@ -48,6 +48,12 @@ impl Cluster {
         &self.stores[number].proxy.as_ref().expect("a cluster with proxies").1
     }
 
+    /// The address on which a scheduler listens, which no proxy affects.
+    pub fn scheduler_listening_addr(&self, number: usize) -> &str {
+        let scheduler = &self.schedulers[number];
+        scheduler.proxy.as_ref().map_or(&scheduler.addr, |(_, behind)| behind)
+    }
+
     /// From now on exactly these stores cannot reach scheduler `number`.
     pub fn cut_off(&self, number: usize, stores: &[usize]) {
         let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");

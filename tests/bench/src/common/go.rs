@@ -46,7 +46,7 @@ pub async fn open_loop(
     event: impl AsyncFnOnce(&mut Servers),
 ) -> Phase {
     let mut child = spawn(servers, &format!("-rate {rate} -timeout {timeout:?}"));
-    child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the Go load generator ends its warm-up");
+    wait_ready(&mut child);
     event(servers).await;
     finish(child)
 }
@@ -56,13 +56,23 @@ fn spawn(servers: &Servers, flags: &str) -> Child {
         Servers::TinyKv(cluster) => ("tinykv", cluster.scheduler_addrs().join(",")),
         Servers::Etcd(members) => ("etcd", members.clients.join(",")),
     };
+    spawn_at(system, &endpoints, flags)
+}
+
+/// Starts the program with the client of `system`.
+pub fn spawn_at(system: &str, endpoints: &str, flags: &str) -> Child {
     let mut command = Command::new(PROGRAM.as_ref().expect("Go is installed"));
-    command.args(["-system", system, "-endpoints", &endpoints]).args(flags.split(' '));
+    command.args(["-system", system, "-endpoints", endpoints]).args(flags.split(' '));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("run the Go load generator")
 }
 
+/// Waits for the empty line that ends the program's warm-up or preparation.
+pub fn wait_ready(child: &mut Child) {
+    child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("the Go load generator becomes ready");
+}
+
 /// Closes the program's input, which ends an open loop, and waits for its result.
-fn finish(child: Child) -> Phase {
+pub fn finish(child: Child) -> Phase {
     let output = child.wait_with_output().expect("wait for the Go load generator");
     assert!(output.status.success(), "the Go load generator failed: {}", output.status);
     serde_json::from_slice(&output.stdout).expect("the Go load generator prints a phase")

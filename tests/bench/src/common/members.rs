@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use test_cluster::ports;
 use test_cluster::process::Process;
+use test_cluster::proxy::Proxy;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use tonic::transport::Channel;
@@ -26,6 +27,7 @@ pub struct Members {
     binary: PathBuf,
     arguments: Vec<Vec<String>>,
     folder: tempfile::TempDir,
+    _proxies: Vec<Proxy>,
 }
 
 /// The program `ETCD`, or `etcd` on the path. Its first use prints its version, or that it is missing.
@@ -40,13 +42,23 @@ pub static BINARY: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 });
 
 impl Members {
-    /// Starts three members with data folders below `parent` and waits for a leader.
-    pub async fn start(binary: &Path, parent: &Path) -> Self {
+    /// Starts three members with data folders below `parent` and waits for a leader. `delay` applies to each direction of
+    /// the links between them.
+    pub async fn start(binary: &Path, parent: &Path, delay: Option<Duration>) -> Self {
         let folder = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent).expect("create a directory for etcd");
         let clients: Vec<String> = (0..MEMBERS).map(|_| ports::free_address()).collect();
         let peers: Vec<String> = (0..MEMBERS).map(|_| ports::free_address()).collect();
+        let (mut advertised, mut proxies) = (peers.clone(), Vec::new());
+        if let Some(delay) = delay {
+            for address in &mut advertised {
+                let proxy = Proxy::start(address.clone()).await;
+                proxy.slow_down(u32::MAX, delay);
+                *address = proxy.addr().to_owned();
+                proxies.push(proxy);
+            }
+        }
         let all: Vec<String> =
-            peers.iter().enumerate().map(|(number, peer)| format!("member{number}=http://{peer}")).collect();
+            advertised.iter().enumerate().map(|(number, peer)| format!("member{number}=http://{peer}")).collect();
         let mut arguments = Vec::new();
         for number in 0..MEMBERS {
             let (client, peer) = (format!("http://{}", clients[number]), format!("http://{}", peers[number]));
@@ -55,8 +67,8 @@ impl Members {
                 ("--data-dir", folder.path().join(format!("member{number}")).display().to_string()),
                 ("--listen-client-urls", client.clone()),
                 ("--advertise-client-urls", client),
-                ("--listen-peer-urls", peer.clone()),
-                ("--initial-advertise-peer-urls", peer),
+                ("--listen-peer-urls", peer),
+                ("--initial-advertise-peer-urls", format!("http://{}", advertised[number])),
                 ("--initial-cluster", all.join(",")),
                 ("--initial-cluster-state", "new".to_owned()),
                 ("--quota-backend-bytes", QUOTA_BYTES.to_string()),
@@ -64,7 +76,8 @@ impl Members {
             ];
             arguments.push(args.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect());
         }
-        let mut members = Members { clients, processes: Vec::new(), binary: binary.to_owned(), arguments, folder };
+        let mut members =
+            Members { clients, processes: Vec::new(), binary: binary.to_owned(), arguments, folder, _proxies: proxies };
         members.processes = (0..MEMBERS).map(|number| Some(members.spawn(number))).collect();
         members.leader().await;
         members

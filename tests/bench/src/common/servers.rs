@@ -53,7 +53,7 @@ impl System {
             Self::WithoutLeases => {
                 Cluster::start_with(options.store_config("[raftstore]\nmax-clock-drift = 100")).await
             }
-            Self::Etcd => return Some(Servers::Etcd(Members::start(members::BINARY.as_ref()?, &parent()).await)),
+            Self::Etcd => return Some(Servers::Etcd(Members::start(members::BINARY.as_ref()?, &parent(), None).await)),
         };
         Some(Servers::TinyKv(Box::new(cluster)))
     }

@@ -4,8 +4,9 @@
 //!
 //! Environment: `SECONDS` of a turn, `WARM_UP` before each (0.7), `REPEATS` (3), `CLIENTS`, `BULK_CLIENTS` (8),
 //! `PARTS`, `WORK` (only the cases with this text in their names), `BASELINE` (a directory of other programs, which
-//! repeat each case of ours).
+//! repeat each case of ours). The part `api` of `bench-etcd` has its own cases, table and JSON file: see [`api`].
 
+mod api;
 mod run;
 
 use run::{Case, Comparison, Via};
@@ -31,12 +32,12 @@ const DEFAULTS: Comparison = Comparison {
     has_client_costs: false,
 };
 
-/// Raw requests and bulk writes beside etcd's.
+/// Raw requests and bulk writes beside etcd's, and the schedulers' etcd API.
 pub async fn etcd() {
     if members::BINARY.is_none() && settings::path("BASELINE").is_none() {
         return;
     }
-    let (parts, mut groups) = (settings::parts(&["go", "rust", "bulk"]), Vec::new());
+    let (parts, mut groups) = (settings::parts(&["go", "rust", "bulk", "api"]), Vec::new());
     for operation in [Put, Get, Scan] {
         if parts.contains(&"go") {
             groups.push(with_etcd(Via::Go, operation).to_vec());
@@ -49,7 +50,12 @@ pub async fn etcd() {
     if parts.contains(&"bulk") {
         groups.extend([BatchPut, LargeTransaction].map(|operation| with_etcd(Via::Go, operation).to_vec()));
     }
-    Comparison { json: Some("etcd"), seconds: 4.0, clients: &[1, 16, 64, 256], ..DEFAULTS }.run(groups).await;
+    if !groups.is_empty() {
+        Comparison { json: Some("etcd"), seconds: 4.0, clients: &[1, 16, 64, 256], ..DEFAULTS }.run(groups).await;
+    }
+    if parts.contains(&"api") {
+        api::run().await;
+    }
 }
 
 /// Transactions beside raw requests and etcd's conditional puts.

@@ -12,7 +12,7 @@ import (
 
 type etcd struct{ client *clientv3.Client }
 
-func connectEtcd(members []string) (store, error) {
+func connectEtcd(members []string) (etcd, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: members, DialTimeout: 10 * time.Second, Logger: log.L()})
 	return etcd{client}, err
 }

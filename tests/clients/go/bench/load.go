@@ -27,6 +27,13 @@ var operations = map[string]operation{
 	"get": func(ctx context.Context, target store) error {
 		return target.get(ctx, key(rand.IntN(preloadedKeys)))
 	},
+	// No other operation writes this key, which need not exist.
+	"get-other": func(ctx context.Context, target store) error {
+		if err := target.get(ctx, []byte("other")); err != errMissing {
+			return err
+		}
+		return nil
+	},
 	"scan": func(ctx context.Context, target store) error {
 		first := rand.IntN(preloadedKeys - scannedPairs)
 		found, err := target.scan(ctx, key(first), key(first+scannedPairs))
@@ -101,7 +108,7 @@ func (t *tally) fail(err error) {
 // patience bounds the operations that are in flight at the end, so that a hung server fails the run.
 const patience = 30 * time.Second
 
-func measure(target store, work operation, clients int, warmUp, measured time.Duration) phase {
+func measure(target store, work operation, clients int, warmUp, measured, pause time.Duration) phase {
 	start := time.Now().Add(warmUp)
 	end := start.Add(measured)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -111,14 +118,14 @@ func measure(target store, work operation, clients int, warmUp, measured time.Du
 	tallies := make([]tally, clients)
 	var running sync.WaitGroup
 	for client := range tallies {
-		running.Go(func() { tallies[client] = runClient(ctx, target, work, start, end) })
+		running.Go(func() { tallies[client] = runClient(ctx, target, work, start, end, pause) })
 	}
 	running.Wait()
 	return summarise(tallies, start, end)
 }
 
 // runClient counts the operations that end between start and end.
-func runClient(ctx context.Context, target store, work operation, start, end time.Time) tally {
+func runClient(ctx context.Context, target store, work operation, start, end time.Time, pause time.Duration) tally {
 	var result tally
 	for sent := time.Now(); sent.Before(end); sent = time.Now() {
 		err := work(ctx, target)
@@ -131,6 +138,7 @@ func runClient(ctx context.Context, target store, work operation, start, end tim
 		default:
 			result.unmeasured++
 		}
+		time.Sleep(pause)
 	}
 	return result
 }

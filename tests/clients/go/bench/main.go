@@ -40,12 +40,14 @@ type store interface {
 }
 
 func main() {
-	system := flag.String("system", "tinykv", "tinykv or etcd")
+	system := flag.String("system", "tinykv", "tinykv, etcd, or pd for calls to the leading scheduler")
 	endpoints := flag.String("endpoints", "127.0.0.1:2379", "the schedulers or the etcd members, separated by commas")
-	name := flag.String("operation", "put", "put, get, scan, batch-put, transaction, hot-transaction or large-transaction")
+	name := flag.String("operation", "put", "put, get, get-other, scan, batch-put, transaction, hot-transaction or large-transaction;\n"+
+		"for etcd also many-watches, watch-deletion, watch-large-values or watch-outage; for pd, timestamp or store-heartbeat")
 	clients := flag.Int("clients", 1, "concurrent clients, each with one operation in flight")
 	warmUp := flag.Duration("warm-up", 700*time.Millisecond, "how long to run before measuring")
 	measured := flag.Duration("measure", 3*time.Second, "how long to measure")
+	pause := flag.Duration("pause", 0, "how long a client waits between its operations")
 	rate := flag.Int("rate", 0, "start so many operations per second until standard input is closed")
 	timeout := flag.Duration("timeout", 500*time.Millisecond, "with -rate: when to retry an operation")
 	flag.Parse()
@@ -53,7 +55,7 @@ func main() {
 		if *rate > 0 {
 			return measureAtRate(target, work, *rate, *warmUp, *timeout)
 		}
-		return measure(target, work, *clients, *warmUp, *measured)
+		return measure(target, work, *clients, *warmUp, *measured, *pause)
 	}
 	if err := run(*system, strings.Split(*endpoints, ","), *name, loop); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -68,7 +70,13 @@ func run(system string, endpoints []string, name string, loop func(store, operat
 		return err
 	}
 	log.ReplaceGlobals(logger, properties)
+	if play, isScenario := scenarios[name]; isScenario && system == "etcd" {
+		return runScenario(play, endpoints)
+	}
 	work, isKnown := operations[name]
+	if system == "pd" {
+		isKnown = name == "timestamp" || name == "store-heartbeat"
+	}
 	if !isKnown {
 		return fmt.Errorf("unknown operation %q; see -help", name)
 	}
@@ -78,6 +86,8 @@ func run(system string, endpoints []string, name string, loop func(store, operat
 		target, err = connectTinyKV(endpoints, strings.HasSuffix(name, "transaction"))
 	case "etcd":
 		target, err = connectEtcd(endpoints)
+	case "pd":
+		work, err = connectPD(endpoints[0], name)
 	default:
 		err = fmt.Errorf("unknown system %q; see -help", system)
 	}
