@@ -14,6 +14,7 @@ mod own_keys;
 mod page;
 pub mod register;
 mod report;
+pub mod revisions;
 #[cfg(test)]
 mod tests;
 mod timeline;

@@ -168,6 +168,11 @@ impl Load {
         self.series(name, name.to_owned(), None)
     }
 
+    /// Adds a workload that the caller runs and checks. Its gaps in service have the usual limit.
+    pub fn workload(&self, name: &'static str) -> Worker {
+        self.series(name, name.to_owned(), Some(MAX_GAP))
+    }
+
     pub(crate) fn series(&self, workload: &'static str, name: String, max_gap: Option<Duration>) -> Worker {
         let (series, max_gap) = (&mut self.shared.lock().series, max_gap.map(|it| self.longest_outage.unwrap_or(it)));
         series.push(Series { workload, name, max_gap, samples: Vec::new(), last_error: None });

@@ -70,15 +70,23 @@ impl Kind {
             Self::FrozenClient => "frozen-client",
         }
     }
+
+    /// Whether the schedulers must elect another leader if this hits theirs.
+    pub fn deposes(self) -> bool {
+        matches!(self, Self::Kill | Self::Pause | Self::Partition)
+    }
 }
 
 /// Rounds of all kinds in random order, and whether each hits a scheduler: one time in three for every kind.
+/// A failover of the schedulers comes first, so that the shortest run has one.
 fn schedule(kinds: &[Kind], mut rng: SeededRng) -> impl Iterator<Item = (Kind, bool)> {
     let mut turns: Vec<(Kind, u64)> = kinds.iter().map(|kind| (*kind, rng.below(3))).collect();
-    (0..).flat_map(move |round| {
+    let deposing: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.deposes()).collect();
+    let failover = rng.pick(&deposing).map(|kind| (*kind, true));
+    failover.into_iter().chain((0..).flat_map(move |round| {
         rng.shuffle(&mut turns);
         turns.clone().into_iter().map(move |(kind, turn)| (kind, round % 3 == turn))
-    })
+    }))
 }
 
 /// Injects faults until `duration` is over or the cluster does not recover, and adds their kinds to `injected`.

@@ -5,6 +5,7 @@
 
 mod client_faults;
 mod disk;
+mod etcd;
 mod faults;
 mod jobs;
 mod operator;
@@ -22,6 +23,7 @@ use futures_util::FutureExt;
 use test_cluster::Cluster;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::etcd::Etcd;
 use self::faults::Kind;
 use self::settings::Settings;
 use self::testbed::Testbed;
@@ -74,12 +76,14 @@ async fn run(settings: &Settings) -> Result<bool> {
     load.start_feed(database.feed().await?);
     load.start_bank(&database);
     load.start_registers(&database);
+    let etcd = Etcd::start(&mut load, &testbed.cluster.scheduler_addrs()).await?;
     jobs::start(&mut load, &client, &testbed);
 
     let mut injected = Vec::new();
     let outcome = checked(faults::run(&mut testbed, &mut load, &kinds, settings.duration, &mut injected)).await;
     println!("checking");
     let mut report = load.finish().await;
+    report.check("etcd history", checked(etcd.finish(injected.iter().any(|kind| kind.deposes()))).await);
     report.check("faults", outcome);
     report.check_no_errors_during(&[Kind::Kill, Kind::Pause, Kind::UnreadStream, Kind::FrozenClient].map(Kind::name));
     check_cluster(&mut testbed, &client, &mut report).await;
