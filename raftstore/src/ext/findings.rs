@@ -37,7 +37,7 @@ impl<E: Engine> Peer<E> {
     /// Called at every tick.
     pub(in crate::ext) fn report_divergence(&mut self) {
         self.check_divergence();
-        if self.has_diverged() {
+        if self.has_diverged() || self.node.raft.conflicts_with_leader() {
             self.context.meta.ext.findings.lock().diverged.insert(self.region.id);
         }
     }

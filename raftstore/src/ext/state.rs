@@ -53,7 +53,7 @@ pub(crate) struct Extensions {
     pub(super) silent_ticks: Vec<(u64, u64)>,
     pub(super) losses: Losses,
     pub(super) is_corrupted: bool,
-    pub(super) marks: super::recovery::lost_state::Marks,
+    pub(super) lost_state: super::recovery::lost_state::LostState,
     pub(super) write_stages: super::write_stages::Records,
     pub(super) followers: super::catch_up::Followers,
     /// The index of the last split that was applied since the peer's start.

@@ -51,7 +51,6 @@ pub(crate) fn load_peers<E: Engine>(
         };
         if whole {
             let mut peer = Peer::load(context.clone(), region.clone())?;
-            ext::recovery::load_marks(&mut peer)?;
             if let Some(merge) = state.merge_state {
                 ext::merge::freeze(&mut peer, merge);
             }

@@ -340,6 +340,27 @@ fn a_replica_goes_on_without_members_that_it_never_heard_of() {
 }
 
 #[test]
+fn a_replica_whose_disk_was_set_back_votes_once_the_dead_leader_is_removed() {
+    let (mut cluster, set_back, [dead, intact]) = cluster();
+    let engines = &cluster.store(set_back).engines;
+    let older = Engines { kv: engines.kv.copied(), raft: engines.raft.copied() };
+    cluster.must_put("a", "2");
+    cluster.tick(2);
+    cluster.crash(set_back, usize::MAX);
+    cluster.store(set_back).engines = older;
+    cluster.start(set_back);
+    cluster.tick(5);
+    let known = region(&mut cluster);
+    cluster.isolated.insert(dead);
+    cluster.tick(LONG);
+    assert_eq!(cluster.leader(), None);
+    tell(&cluster, known, &[dead]);
+    cluster.tick(3 * LONG);
+    assert_eq!(cluster.leader(), Some(intact));
+    assert!(cluster.must_get("a").is_some_and(|value| value.starts_with(b"2")));
+}
+
+#[test]
 fn a_replica_whose_disk_was_set_back_is_better_than_none() {
     let (mut cluster, left, lost) = cluster();
     let engines = &cluster.store(left).engines;

@@ -197,7 +197,7 @@ impl<E: Engine> Peer<E> {
             deferred_reads,
             drain: _,
             is_corrupted: _,
-            marks: _,
+            lost_state: _,
             merges: _,
             redirects: _,
             unsplittable: _,

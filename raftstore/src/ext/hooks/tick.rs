@@ -52,6 +52,7 @@ pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &m
     peer.measure_for_catch_up(effects);
     peer.compact_log_early();
     peer.track_current_voters();
+    peer.report_lost_entries();
     peer.report_divergence();
     peer.maybe_hibernate(missed, effects);
 }

@@ -161,13 +161,19 @@ impl<E: Engine> Peer<E> {
         }
         let (now, lost) = (self.ticks.now(), self.ext.losses.members(&self.region));
         let voters = &self.node.raft.tracker().configuration().voters;
-        if voters.vote_result(|id| Some(!lost.contains(&id))) != VoteResult::Lost {
+        let has_quorum = voters.vote_result(|id| Some(!lost.contains(&id))) != VoteResult::Lost;
+        if has_quorum && (lost.is_empty() || !self.has_lost_entries()) {
             self.ext.losses.confirmed = None;
             return;
         }
         match &self.ext.losses.confirmed {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
+                    // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
+                    self.accept_lost_entries();
+                    if has_quorum {
+                        return;
+                    }
                     let rewritten = match self.entries_without_removal(&lost) {
                         Ok(entries) => entries,
                         Err(error) => return error!(self.logger, "cannot read the log to recover"; "error" => %error),
@@ -176,8 +182,6 @@ impl<E: Engine> Peer<E> {
                     let newest = self.ext.losses.newer.as_deref().unwrap_or(&self.region);
                     self.node.exclude_lost_members(&lost, losses_known(newest));
                     self.node.rewrite_uncommitted(rewritten);
-                    // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
-                    self.accept_lost_entries();
                 }
             }
             _ => self.ext.losses.confirmed = Some((now, lost)),

@@ -18,21 +18,32 @@ use crate::{error::Result, keys, peer::Peer, records::read};
 
 /// The record of a region in the Raft engine. It is deleted with the log.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(in crate::ext) struct Marks {
+struct Marks {
     /// The highest index that the peer has acknowledged and then turned out not to have.
     #[prost(uint64, tag = "1")]
     lost: u64,
     /// The peer's commit index when a leader turned out to lack committed entries.
     #[prost(uint64, tag = "2")]
     diverged_at: u64,
+    /// A crash can leave the record of an uninitialised peer behind, which its successor ignores.
+    #[prost(uint64, tag = "3")]
+    peer_id: u64,
 }
 
-/// Gives a peer that the store has loaded the marks of its earlier run.
-pub(crate) fn load_marks<E: Engine>(peer: &mut Peer<E>) -> Result<()> {
-    let key = keys::lost_state(peer.region.id);
-    peer.ext.marks = read(&peer.context.engines.raft, Cf::Default, &key)?.unwrap_or_default();
-    peer.report_lost_entries();
-    Ok(())
+/// A peer's marks, and the term in which it has last seen a conflict since its start.
+#[derive(Default)]
+pub(in crate::ext) struct LostState {
+    marks: Marks,
+    conflict_term: Option<u64>,
+}
+
+/// Gives a new peer the marks that it had before a restart.
+pub(crate) fn with_marks<E: Engine>(mut peer: Peer<E>) -> Result<Peer<E>> {
+    let stored: Option<Marks> = read(&peer.context.engines.raft, Cf::Default, &keys::lost_state(peer.region.id))?;
+    let peer_id = peer.peer.id;
+    peer.ext.lost_state.marks =
+        stored.filter(|it| it.peer_id == peer_id).unwrap_or(Marks { peer_id, ..Marks::default() });
+    Ok(peer)
 }
 
 impl<E: Engine> Peer<E> {
@@ -40,8 +51,8 @@ impl<E: Engine> Peer<E> {
     pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
         if let Some(index) = self.node.raft.lost_entries(message) {
             // A log that is long enough may end with entries that the leader has replaced.
-            let lost = self.ext.marks.lost.max(index).max(self.node.raft.last_index() + 1);
-            self.set_marks(Marks { lost, ..self.ext.marks });
+            let lost = self.ext.lost_state.marks.lost.max(index).max(self.node.raft.last_index() + 1);
+            self.set_marks(Marks { lost, ..self.ext.lost_state.marks });
             self.report_lost_entries();
         }
         // Nothing here can be committed by that.
@@ -52,32 +63,36 @@ impl<E: Engine> Peer<E> {
 
     /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.
     pub(in crate::ext) fn has_lost_entries(&self) -> bool {
-        self.ext.marks.lost > self.node.raft.last_index()
+        self.ext.lost_state.marks.lost > self.node.raft.last_index()
     }
 
     /// Lets the peer vote again, although it has lost entries.
     pub(super) fn accept_lost_entries(&mut self) {
-        self.set_marks(Marks { lost: 0, ..self.ext.marks });
+        self.set_marks(Marks { lost: 0, ..self.ext.lost_state.marks });
     }
 
-    fn report_lost_entries(&mut self) {
-        if self.has_lost_entries() {
-            let index = self.ext.marks.lost;
+    pub(in crate::ext) fn report_lost_entries(&mut self) {
+        if self.has_lost_entries() && !self.ext.is_corrupted {
+            let index = self.ext.lost_state.marks.lost;
             let what = format!("index {index} was acknowledged, but the log lacks it: the disk has an older state");
             on_corruption(self, 0, &what);
         }
     }
 
-    /// Keeps raft-core's evidence of a conflict, which ends with the term.
+    /// Keeps raft-core's evidence of a conflict beyond its term, unless raft-core withdraws it in that term.
     pub(in crate::ext) fn check_divergence(&mut self) {
-        if self.node.raft.conflicts_with_leader() {
-            self.set_marks(Marks { diverged_at: self.node.raft.committed(), ..self.ext.marks });
+        let (raft, marks) = (&self.node.raft, self.ext.lost_state.marks);
+        if raft.conflicts_with_leader() && !raft.is_leader() {
+            self.ext.lost_state.conflict_term = Some(raft.term());
+            self.set_marks(Marks { diverged_at: raft.committed(), ..marks });
+        } else if self.ext.lost_state.conflict_term.take() == Some(raft.term()) {
+            self.set_marks(Marks { diverged_at: 0, ..marks });
         }
     }
 
     /// Whether a leader has lacked entries that are committed here, and none has continued them since.
     pub(in crate::ext) fn has_diverged(&self) -> bool {
-        self.ext.marks.diverged_at >= self.node.raft.committed().max(1)
+        self.ext.lost_state.marks.diverged_at >= self.node.raft.committed().max(1)
     }
 
     /// Whether the replica must ignore this message because of a mark, or because it is corrupted.
@@ -92,8 +107,7 @@ impl<E: Engine> Peer<E> {
 
     /// Syncs on the poller's thread: a mark is rare, and the next message may already depend on it.
     fn set_marks(&mut self, marks: Marks) {
-        // An uninitialised peer has no log that a mark could describe, or be deleted with.
-        if std::mem::replace(&mut self.ext.marks, marks) == marks || !self.is_initialized() {
+        if std::mem::replace(&mut self.ext.lost_state.marks, marks) == marks {
             return;
         }
         let mut batch = WriteBatch::new();

@@ -38,7 +38,7 @@ pub(crate) use held_ranges::after_load;
 pub(crate) use last_copies::{last_copies, quarantine_last_copies};
 pub(crate) use lookup::on_lookup;
 pub(crate) use lost_majority::{exempts_conf_change, recount_lost_members, remove_lost_member, update_lost_members};
-pub(crate) use lost_state::load_marks;
+pub(crate) use lost_state::with_marks;
 pub(crate) use new_log::copy_uninitialized_vote;
 pub use new_log::{begin_new_log, check_new_log};
 pub use split::{losses_known, with_unseen_version};

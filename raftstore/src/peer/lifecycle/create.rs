@@ -81,7 +81,7 @@ impl<E: Engine> Peer<E> {
         let mut node = RawNode::new(&config, storage, &logger)?;
         node.enable_adaptive_timeouts();
         let leadership = Leadership { role: node.raft.role(), leader_id: 0, term: node.raft.term() };
-        Ok(Peer {
+        crate::ext::recovery::with_marks(Peer {
             logger,
             ticks: Ticks::new(region.id),
             region,
