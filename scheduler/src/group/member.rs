@@ -318,6 +318,12 @@ impl<E: Engine> Member<E> {
         if !raft.is_leader() || raft.term() != at.term || self.write_failure().is_some() { Some(false) } else { None }
     }
 
+    /// Whether a quorum is known to have a proposal, which this member may not have applied yet.
+    #[cfg(any(feature = "shell", test))]
+    pub(crate) fn is_committed(&self, at: Position) -> bool {
+        self.node.raft.committed() >= at.index && self.node.raft.log_term(at.index) == Some(at.term)
+    }
+
     /// Nobody can tell what has become of a write: the state is to be loaded anew, once everything in the log is applied.
     pub fn end_session(&mut self) {
         self.session = None;

@@ -48,7 +48,6 @@ impl<E: Engine> SharedCluster<E> {
 /// A proposer that can leave the wait for a commit until after the turn.
 struct Deferring<E: Engine> {
     replica: Arc<Replica<E>>,
-    /// Each turn sets it.
     is_deferring: AtomicBool,
     /// The last deferred proposal and its session, until a request has seen its outcome.
     last: Mutex<Option<(u64, Position)>>,
@@ -86,7 +85,7 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// Those of the call; [`Error::Storage`] with a region error if this scheduler does not lead or is busy.
     pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
-        let (session, _turn) = self.take_turn(false)?;
+        let (session, _turn) = self.take_turn()?;
         let proposer = &self.cluster.proposer;
         // The call has not run, so its outcome is known.
         proposer.finish(proposer.last_of(session)).map_err(|_| not_leading())?;
@@ -96,10 +95,13 @@ impl<E: Engine> Node<E> {
     /// Like [`Node::with_cluster`], but lookups and other such calls proceed while its writes are committed. The call
     /// must not change what lookups read, read a record from the engine, or have an effect outside the state.
     pub(crate) fn with_deferred_commit<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
-        let (session, turn) = self.take_turn(true)?;
-        let result = call(&mut *self.lock_cluster(session)?);
+        let (session, turn) = self.take_turn()?;
+        let mut cluster = self.lock_cluster(session)?;
+        self.cluster.proposer.is_deferring.store(true, Ordering::Relaxed);
+        let result = call(&mut cluster);
+        self.cluster.proposer.is_deferring.store(false, Ordering::Relaxed);
         let last = self.cluster.proposer.last_of(session);
-        drop(turn);
+        drop((cluster, turn));
         self.cluster.proposer.finish(last)?;
         result
     }
@@ -109,10 +111,11 @@ impl<E: Engine> Node<E> {
         call(&mut *self.lock_cluster(self.replica.session()?)?)
     }
 
-    fn take_turn(&self, is_deferring: bool) -> Result<(u64, MutexGuard<'_, ()>)> {
+    fn take_turn(&self) -> Result<(u64, MutexGuard<'_, ()>)> {
         let session = self.replica.session()?;
         let turn = lock(&self.cluster.turn, QUEUE_TIMEOUT)?;
-        self.cluster.proposer.is_deferring.store(is_deferring, Ordering::Relaxed);
+        // The previous turn may have ended in a panic.
+        self.cluster.proposer.is_deferring.store(false, Ordering::Relaxed);
         Ok((session, turn))
     }
 

@@ -106,7 +106,7 @@ impl Lanes {
         permit.ok().and_then(Result::ok).ok_or_else(|| Status::unavailable(BUSY))
     }
 
-    /// Waits for a permit for as long as it takes, for a clean-up that no client would repeat.
+    /// Waits for a permit for as long as it takes, for a caller that has its own limit, or that no client would repeat.
     pub(crate) async fn enter_without_timeout(&self, lane: Lane) -> SemaphorePermit<'_> {
         self.0[lane as usize].acquire().await.expect("invariant: a lane is never closed")
     }

@@ -12,6 +12,7 @@ use storage::engine::mem::{MemFault, MemFaults};
 use storage::{Cf, Durability, Engine, MemEngine, Reader, WriteBatch};
 
 use crate::common::*;
+use crate::etcd::put;
 use crate::pages::ask;
 
 async fn failed_allocation(scheduler: &TestScheduler) -> tonic::Status {
@@ -116,17 +117,37 @@ async fn timestamps_and_lookups_do_not_wait_for_a_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn etcd_reads_neither_wait_for_a_sync_nor_see_its_write() {
+    let scheduler = TestScheduler::start().await;
+    let etcd = KvClient::new(scheduler.channel().await);
+    let read = async || {
+        let found = etcd.clone().range(RangeRequest { key: "k".into(), ..Default::default() }).await;
+        found.unwrap().into_inner().kvs.remove(0).value
+    };
+    etcd.clone().put(put("k", "old")).await.unwrap();
+    let hang = Hang::of(&scheduler);
+    let mut writer = etcd.clone();
+    let write = tokio::spawn(async move { writer.put(put("k", "new")).await });
+    wait_until(async || hang.0.injected() > 0).await;
+    assert_eq!((read().await, write.is_finished()), ("old".into(), false));
+    drop(hang);
+    write.await.unwrap().unwrap();
+    assert_eq!(read().await, "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=placement"]
 async fn writes_on_a_hung_disk_end_as_undetermined_and_health_names_it() {
     let scheduler = TestScheduler::start().await;
     let client = scheduler.scheduler_client().await;
     let mut etcd = KvClient::new(scheduler.channel().await);
     let hang = Hang::of(&scheduler);
-    let put = etcd.put(PutRequest { key: "key".into(), ..Default::default() });
-    let both = async { tokio::join!(put, failed_allocation(&scheduler)) };
-    let (put, allocation) = tokio::time::timeout(BOUND, both).await.unwrap();
+    let put = etcd.put(put("key", ""));
+    let all = async { tokio::join!(put, failed_allocation(&scheduler), failed_allocation(&scheduler)) };
+    let (put, allocation, second) = tokio::time::timeout(BOUND, all).await.unwrap();
     assert_eq!(put.unwrap_err().message(), "etcdserver: request timed out");
     assert!(allocation.message().starts_with("result undetermined"), "{allocation}");
+    assert!(second.message().starts_with("result undetermined"), "the two share a commit: {second}");
     assert!(!failed_allocation(&scheduler).await.message().contains("undetermined"), "it is rejected at once");
     assert_eq!(problems(&scheduler).await, ["hung-disk"]);
     assert!(ask(&scheduler, "GET /ready", "").await.1.contains("disk is hung"));

@@ -87,8 +87,10 @@ async fn refusals_have_etcds_codes_and_words() {
     let lease = refused(PutRequest { lease: 7, ..put("k", "v") }).await;
     assert_eq!(lease, (Code::NotFound, "etcdserver: requested lease not found".into()));
     assert_eq!(refused(put("", "v")).await, (Code::InvalidArgument, "etcdserver: key is not provided".into()));
-    let large = refused(put("k", vec![0; 3 << 19])).await;
-    assert_eq!(large, (Code::InvalidArgument, "etcdserver: request is too large".into()));
+    for bytes in [3 << 19, 3 << 20] {
+        let large = refused(put("k", vec![0; bytes])).await;
+        assert_eq!(large, (Code::InvalidArgument, "etcdserver: request is too large".into()));
+    }
     let revision = CompactionRequest { revision: 5, physical: false };
     assert_eq!(kv.compact(revision).await.unwrap_err().code(), Code::OutOfRange);
 }
@@ -241,7 +243,13 @@ async fn answers_that_nobody_reads_take_no_more_than_their_room() {
                 whole += 1;
             }
             Err(refused) => {
-                assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+                assert_eq!(
+                    (refused.code(), refused.message()),
+                    (Code::ResourceExhausted, "etcdserver: too many requests")
+                );
+                assert!(
+                    refused.metadata().get("tinykv-cause").unwrap().to_str().unwrap().starts_with("the memory quota")
+                );
                 too_many += 1;
             }
         }

@@ -95,7 +95,7 @@ async fn any_scheduler_serves_etcds_clients_while_leaders_are_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=ci"]
-async fn a_member_without_a_quorum_serves_serializable_reads_and_no_others() {
+async fn a_member_without_a_quorum_serves_serializable_reads_and_holds_plain_watches() {
     let mut group = Group::start().await;
     let survivor = (group.leader().await + 1) % 3;
     let url = format!("http://{}", group.addresses[survivor]);
@@ -117,8 +117,28 @@ async fn a_member_without_a_quorum_serves_serializable_reads_and_no_others() {
     assert_eq!(kv.range(read.clone()).await.unwrap().into_inner().kvs[0].value.len(), 1 << 20);
     assert_eq!(kv.txn(txn(Request::RequestRange(read.clone()))).await.unwrap().into_inner().responses.len(), 1);
     assert_eq!(members(false).await, Ok(3));
-    let (read, listed) = tokio::join!(kv.range(RangeRequest { serializable: false, ..read }), members(true));
+    let watch = |has_leader: &'static str| {
+        let create = WatchCreateRequest { key: "k/1".into(), start_revision: 1, ..Default::default() };
+        let (url, create) = (url.clone(), WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+        tokio::spawn(async move {
+            loop {
+                let mut request = tonic::Request::new(tokio_stream::once(create.clone()));
+                request.metadata_mut().insert("hasleader", has_leader.parse().unwrap());
+                match WatchClient::connect(url.clone()).await.unwrap().watch(request).await {
+                    // It was forwarded to the dead leader, and etcd's clients retry that.
+                    Err(status) if status.message().ends_with("connection lost") => {}
+                    result => return result,
+                }
+            }
+        })
+    };
+    let plain = watch("false");
+    let linearizable = kv.range(RangeRequest { serializable: false, ..read });
+    let (read, listed, strict) = tokio::join!(linearizable, members(true), watch("true"));
     assert_eq!((read.unwrap_err().code(), listed), (Code::Unavailable, Err(Code::Unavailable)));
+    assert_eq!(strict.unwrap().unwrap_err().message(), "etcdserver: no leader");
+    group.run((survivor + 1) % 3);
+    assert!(plain.await.unwrap().unwrap().into_inner().message().await.unwrap().unwrap().created);
 }
 
 #[tokio::test(flavor = "multi_thread")]

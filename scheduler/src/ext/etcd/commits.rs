@@ -2,7 +2,7 @@
 //!
 //! Requests run one after another, and only queue their writes here. [`Etcd::advance`] proposes what has queued as one
 //! entry, without waiting for earlier entries, so concurrent requests share syncs and round trips. A write's [`Effect`]
-//! makes it visible to reads and watches once it is committed.
+//! makes it visible to reads and watches once it is committed, and its response leaves once this member has applied it.
 //!
 //! Owner: [`Etcd`]. Invariants: writes are proposed and committed in their order, and none is proposed after one has
 //! failed, because it may depend on that one. The session ends then, and the state with it.
@@ -28,6 +28,9 @@ pub(super) type Ticket = u64;
 pub(crate) trait Log {
     /// Appends an entry. An error must end the session.
     fn propose(&mut self, changes: WriteBatch) -> storage::Result<Position>;
+
+    /// Whether a quorum has the entry. Another member may then have applied it.
+    fn is_committed(&mut self, entry: Position) -> bool;
 
     /// `None` while the entry is not applied, and may still be. An error must end the session.
     fn outcome(&mut self, entry: Position) -> Option<storage::Result<()>>;
@@ -64,7 +67,7 @@ pub(super) struct Commits {
     in_flight_bytes: usize,
     effects: VecDeque<(Ticket, Effect)>,
     proposed: Ticket,
-    committed: Ticket,
+    applied: Ticket,
     failure: Option<storage::Error>,
 }
 
@@ -88,8 +91,8 @@ impl Commits {
         self.proposed + self.queued.len() as u64
     }
 
-    pub(super) fn is_committed(&self, ticket: Ticket) -> bool {
-        ticket <= self.committed
+    pub(super) fn is_applied(&self, ticket: Ticket) -> bool {
+        ticket <= self.applied
     }
 
     fn collect_outcomes(&mut self, log: &mut impl Log) {
@@ -99,7 +102,7 @@ impl Commits {
             if let Err(cause) = outcome {
                 return self.abandon(cause);
             }
-            (self.committed, self.in_flight_bytes) = (entry.last, self.in_flight_bytes - entry.bytes);
+            (self.applied, self.in_flight_bytes) = (entry.last, self.in_flight_bytes - entry.bytes);
             self.in_flight.pop_front();
         }
     }
@@ -156,13 +159,20 @@ impl<E: Engine> Etcd<E> {
         (result, Receipt { before, last: self.commits().last() })
     }
 
-    /// Makes the committed writes visible, and proposes the queued ones.
+    /// Collects the outcomes of the writes in flight, and proposes the queued ones.
     pub(crate) fn advance(&mut self, log: &mut impl Log, now_ms: u64) {
         let window = self.writer.piece_bytes;
         let commits = self.commits_mut();
         commits.collect_outcomes(log);
         commits.propose(log, window);
-        let committed = commits.committed;
+        self.catch_up(log, now_ms);
+    }
+
+    /// Makes the committed writes visible. A read needs that first: its client may have seen them on another member.
+    pub(crate) fn catch_up(&mut self, log: &mut impl Log, now_ms: u64) {
+        let Commits { in_flight, applied, .. } = self.commits();
+        let committed = in_flight.iter().take_while(|entry| log.is_committed(entry.position)).last();
+        let committed = committed.map_or(*applied, |entry| entry.last);
         while let Some((_, effect)) = self.commits_mut().effects.pop_front_if(|(ticket, _)| *ticket <= committed) {
             self.reveal(effect, now_ms);
         }
@@ -177,7 +187,7 @@ impl<E: Engine> Etcd<E> {
     /// `None` while it is open. An error says whether the request may have been applied.
     pub(crate) fn outcome(&self, Receipt { before, last }: Receipt) -> Option<storage::Result<()>> {
         let commits = self.commits();
-        if commits.is_committed(last) {
+        if commits.is_applied(last) {
             return Some(Ok(()));
         }
         let may_commit = commits.in_flight.back().is_some_and(|entry| last <= entry.last);

@@ -4,8 +4,8 @@
 //! replaced. A watch reads its events some time after they are committed, so a compaction can overtake one that keeps
 //! up. Memory therefore forgets a change only when no running watch needs it, or when the watches lag too far.
 //!
-//! Owner: [`Etcd`]. Invariants: every readable change has its previous version, and the work is linear in the changes
-//! that go.
+//! Owner: [`Etcd`]. Invariants: a compaction leaves every readable change its previous version, and its work is linear
+//! in the changes that go.
 
 use proto::etcdserverpb::{CompactionRequest, CompactionResponse};
 use storage::Engine;
@@ -38,7 +38,7 @@ impl Progress {
 impl<E: Engine> Etcd<E> {
     /// Makes older revisions unreadable, and frees what only they had.
     pub fn compact(&mut self, request: &CompactionRequest) -> Result<CompactionResponse> {
-        if request.revision > self.revision() {
+        if request.revision > self.history.sealed() {
             return Err(Refusal::FutureRevision.into());
         }
         if request.revision <= self.compaction.compacted {

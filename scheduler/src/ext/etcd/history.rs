@@ -20,6 +20,9 @@ use proto::etcdserverpb::{Event, KeyValue, event::EventType};
 /// What a version takes in memory beside its key and its value, roughly.
 pub(super) const VERSION_BYTES: usize = 250;
 
+/// About as many small changes as a batch of events holds.
+const WINDOW_CHANGES: usize = if cfg!(test) { 3 } else { 4096 };
+
 /// Keys of a request.
 pub(crate) type Keys = (Bound<Bytes>, Bound<Bytes>);
 
@@ -283,7 +286,7 @@ impl History {
     /// the revision to go on from, too.
     pub(super) fn events(&self, keys: &Keys, revisions: Range<i64>, most: usize) -> (Vec<Event>, i64) {
         let (mut events, mut bytes, mut last) = (Vec::new(), 0, revisions.start);
-        for (position, key) in self.changes_of(keys, revisions.clone()) {
+        for (position, key) in self.windows(revisions.clone()).flat_map(|window| self.changes_of(keys, window)) {
             if bytes >= most && position.0 != last {
                 return (events, position.0);
             }
@@ -295,6 +298,15 @@ impl History {
             events.push(Event { r#type: kind as i32, kv, prev_kv });
         }
         (events, revisions.end)
+    }
+
+    /// Divides revisions into ranges of about [`WINDOW_CHANGES`], so that a batch of events costs little more than its size.
+    fn windows(&self, mut rest: Range<i64>) -> impl Iterator<Item = Range<i64>> {
+        std::iter::from_fn(move || {
+            let last = self.changes.get(self.index_of(rest.start) + WINDOW_CHANGES);
+            let end = last.map_or(rest.end, |last| rest.end.min(last.position.0 + 1));
+            Some(std::mem::replace(&mut rest.start, end)..end).filter(|window| !window.is_empty())
+        })
     }
 
     /// Visits the changes or the keys, whichever are fewer: many watches of single keys may follow one large revision.

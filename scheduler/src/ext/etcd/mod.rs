@@ -310,8 +310,8 @@ impl<E: Engine> Etcd<E> {
     /// Revokes an expired lease, unless it was renewed after [`Etcd::overdue`] listed it.
     pub fn expire(&mut self, id: i64, now_ms: u64) -> Result<()> {
         // Otherwise the deadline belongs to a lease whose revocation is being committed.
-        let is_committed = |ticket| self.writer.commits.as_ref().is_none_or(|commits| commits.is_committed(ticket));
-        let is_current = self.leases.get(id).is_some_and(|lease| is_committed(lease.granted_by));
+        let is_applied = |ticket| self.writer.commits.as_ref().is_none_or(|commits| commits.is_applied(ticket));
+        let is_current = self.leases.get(id).is_some_and(|lease| is_applied(lease.granted_by));
         if is_current && self.leases.deadlines.begin_expiry(id, now_ms) {
             self.revoke(id).inspect_err(|_| self.leases.deadlines.cancel_expiry(id))?;
         }

@@ -47,8 +47,11 @@ impl<E: Engine> VersionWriter<E> {
             return Ok(());
         }
         self.discard_interrupted()?;
+        // An older member would read a piece alone. No read may fail once a piece is queued.
+        let has_pieces =
+            self.split_piece(versions).is_some() && number(&self.engine, FORMAT)? >= format::ETCD_PIECES.into();
         let mut rest = versions;
-        while let Some((piece, later)) = self.split_piece(rest)? {
+        while has_pieces && let Some((piece, later)) = self.split_piece(rest) {
             let mut staged = WriteBatch::new();
             put_u64(&mut staged, ETCD_OPEN_REVISION, piece[0].kv.mod_revision as u64);
             put_versions(&mut staged, piece);
@@ -65,17 +68,14 @@ impl<E: Engine> VersionWriter<E> {
         Ok(())
     }
 
-    /// The first piece and the rest. `None` if one write suffices, or if an older member would read a piece alone.
-    fn split_piece<'a, 'v>(&self, versions: &'a [&'v Version]) -> Result<Option<Split<'a, 'v>>> {
+    /// The first piece and the rest. `None` if one write suffices.
+    fn split_piece<'a, 'v>(&self, versions: &'a [&'v Version]) -> Option<Split<'a, 'v>> {
         let mut bytes = 0;
         let filled = versions.iter().position(|version| {
             bytes += version.bytes();
             bytes >= self.piece_bytes
         });
-        let Some(length) = filled.map(|last| last + 1).filter(|length| *length < versions.len()) else {
-            return Ok(None);
-        };
-        Ok((number(&self.engine, FORMAT)? >= format::ETCD_PIECES.into()).then(|| versions.split_at(length)))
+        filled.map(|last| last + 1).filter(|length| *length < versions.len()).map(|length| versions.split_at(length))
     }
 
     fn discard_interrupted(&mut self) -> Result<()> {

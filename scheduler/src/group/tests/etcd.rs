@@ -18,7 +18,7 @@ use super::faults::{disturb, heal};
 use super::world::{World, seed_count};
 use crate::ext::etcd::{Etcd, Log, News, Receipt, SerializableReader, Watch};
 use crate::group::{Member, Position, not_leading};
-use crate::state::records::{ETCD_COMPACTED, FORMAT, Records, put_u64};
+use crate::state::records::{FORMAT, put_u64};
 use crate::state::{Error, Result};
 
 /// The keys that are always written together.
@@ -55,6 +55,10 @@ impl Log for SessionLog<'_> {
         }
         let session = self.session;
         self.world.drive(self.node, |member| member.propose(session, changes)).unwrap().map_err(|_| self.end_session())
+    }
+
+    fn is_committed(&mut self, entry: Position) -> bool {
+        self.world.member(self.node).unwrap().is_committed(entry)
     }
 
     fn outcome(&mut self, entry: Position) -> Option<storage::Result<()>> {
@@ -98,6 +102,8 @@ struct Clients {
     loaded: BTreeMap<u64, Leading>,
     /// The newest revision that any client has seen.
     revision: i64,
+    /// The newest compaction that any client has seen.
+    compacted: i64,
     /// Each version that a client has seen, with a revision in which it was current.
     seen: Vec<(KeyValue, i64)>,
     /// The values of writes that were not applied, according to their errors.
@@ -129,18 +135,23 @@ fn all_keys() -> RangeRequest {
     RangeRequest { key: "a".into(), range_end: "z".into(), ..Default::default() }
 }
 
+fn watch_from(start_revision: i64) -> Watch {
+    let RangeRequest { key, range_end, .. } = all_keys();
+    Watch::new(&WatchCreateRequest { key, range_end, start_revision, ..Default::default() }, 0)
+}
+
 impl Clients {
     fn new(world: World, piece_bytes: usize) -> Self {
-        let RangeRequest { key, range_end, .. } = all_keys();
         Self {
             world,
             piece_bytes,
             loaded: BTreeMap::new(),
             revision: 0,
+            compacted: 1,
             seen: Vec::new(),
             rejected: BTreeSet::new(),
             history: BTreeMap::new(),
-            watch: Watch::new(&WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() }, 0),
+            watch: watch_from(1),
             watched_to: 0,
             owner: None,
             owned_until_ms: 0,
@@ -167,9 +178,12 @@ impl Clients {
         let Some(mut state) = self.load(node).filter(|state| !state.etcd.is_congested()) else { return };
         self.next += 1;
         let (value, local_ms) = (Bytes::from(self.next.to_string()), self.world.local_ms(node));
+        state
+            .etcd
+            .catch_up(&mut SessionLog { world: &mut self.world, node, session: state.session, drops: false }, local_ms);
         let txn = |success| TxnRequest { success, ..Default::default() };
         match self.world.rng.random_range(0..12) {
-            _ if state.pending.len() > 30 => self.read(&state.etcd, node),
+            _ if state.pending.len() > 30 => self.read(&state.etcd),
             key @ 0..3 => {
                 let request =
                     txn(vec![put(&format!("k/{key}"), &value, 0), operation(Request::RequestRange(all_keys()))]);
@@ -179,7 +193,7 @@ impl Clients {
                 let request = txn((0..TWINS).map(|twin| put(&format!("twin/{twin}"), &value, 0)).collect());
                 self.submit(&mut state, value, None, |etcd| etcd.txn(&request));
             }
-            4 | 5 => self.read(&state.etcd, node),
+            4 | 5 => self.read(&state.etcd),
             6 => self.follow(&mut state.etcd),
             7 => {
                 let overdue = state.etcd.overdue(local_ms);
@@ -265,7 +279,7 @@ impl Clients {
         self.seen.extend(kvs.into_iter().map(|kv| (kv, header.unwrap().revision)));
     }
 
-    fn read(&mut self, etcd: &Etcd<MemEngine>, node: u64) {
+    fn read(&mut self, etcd: &Etcd<MemEngine>) {
         let found = etcd.range(&all_keys()).unwrap();
         let revision = found.header.unwrap().revision;
         assert!(revision >= self.revision, "a read at revision {revision} after {}", self.revision);
@@ -273,16 +287,14 @@ impl Clients {
         assert!(is_owned || self.world.now_ms >= self.owned_until_ms, "a lease has ended early");
         self.revision = revision;
         self.see(found);
-
-        let (records, leases) = (Records::new(self.world.nodes[&node].engine.clone()), etcd.leases().leases);
-        let compacted = records.load_u64(ETCD_COMPACTED).unwrap().unwrap_or(0) as i64;
-        let oldest = etcd.range(&RangeRequest { revision: compacted.clamp(1, revision), ..all_keys() });
-        assert!(compacted > revision || !matches!(oldest, Err(Error::Etcd(_))), "an uncommitted compaction is visible");
-        if let Some(LeaseStatus { id }) = leases.last() {
-            let stored = Etcd::open(self.world.nodes[&node].engine.clone(), 0).unwrap().leases().leases;
-            // Ids grow, and the newest lease ends last.
-            assert!(stored.last().is_none_or(|newest| newest.id >= *id), "an uncommitted lease is visible");
+        if matches!(etcd.range(&RangeRequest { revision: self.compacted, ..all_keys() }), Err(Error::Etcd(_))) {
+            let News::Compacted(compacted) = etcd.news(&mut watch_from(1)) else { panic!("a read was refused") };
+            assert!(compacted > self.compacted, "revision {} was compacted, and is not", self.compacted);
+            self.compacted = compacted;
         }
+        let is_readable =
+            self.compacted > 1 && etcd.range(&RangeRequest { revision: self.compacted - 1, ..all_keys() }).is_ok();
+        assert!(!is_readable, "the compaction to revision {} was visible, and is lost", self.compacted);
     }
 
     fn read_followers(&mut self) {
@@ -291,6 +303,7 @@ impl Clients {
             let reader = self.readers.entry(process).or_default();
             reader.catch_up(&snapshot).unwrap();
             let found = reader.range(&all_keys(), usize::MAX).unwrap();
+            self.revision = self.revision.max(found.header.unwrap().revision);
             self.see(found);
         }
     }
@@ -366,7 +379,7 @@ fn run(seed: u64, duration_ms: u64) -> Counts {
     clients.world.run_until("leader after all is healed", 10_000, |world| world.answering().is_some());
     let (node, _) = clients.world.answering().unwrap();
     let mut etcd = Etcd::open(clients.world.nodes[&node].engine.clone(), 0).unwrap();
-    clients.read(&etcd, node);
+    clients.read(&etcd);
     while !clients.watch.is_up_to(etcd.revision()) {
         clients.follow(&mut etcd);
     }

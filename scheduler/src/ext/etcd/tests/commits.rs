@@ -21,8 +21,12 @@ impl Log for ManualLog {
         Ok(Position { index: self.entries.len() as u64, term: 1 })
     }
 
+    fn is_committed(&mut self, entry: Position) -> bool {
+        entry.index <= self.committed as u64
+    }
+
     fn outcome(&mut self, entry: Position) -> Option<storage::Result<()>> {
-        (entry.index <= self.committed as u64).then_some(Ok(()))
+        self.is_committed(entry).then_some(Ok(()))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::MappedMutexGuard;
 use storage::{Engine, WriteBatch};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, SemaphorePermit, oneshot, watch};
 use tonic::Status;
 
 use super::Etcd;
@@ -29,6 +29,7 @@ pub(super) const STOPPED: &str = "etcdserver: server stopped";
 /// The state of one session, and its waiting writes in their order.
 pub(super) struct Leading<E> {
     pub(super) etcd: Etcd<E>,
+    session: u64,
     waiters: VecDeque<(Receipt, oneshot::Sender<storage::Result<()>>)>,
 }
 
@@ -52,6 +53,10 @@ impl<E: Engine> Log for SessionLog<'_, E> {
         replica.propose(session, changes).inspect_err(|_| replica.end_session(session))
     }
 
+    fn is_committed(&mut self, entry: Position) -> bool {
+        self.0.with_member(|member| member.is_committed(entry))
+    }
+
     fn outcome(&mut self, entry: Position) -> Option<storage::Result<()>> {
         self.0.poll_applied(self.1, entry)
     }
@@ -60,20 +65,22 @@ impl<E: Engine> Log for SessionLog<'_, E> {
 impl<E: Engine> Node<E> {
     /// Locks the etcd state within `timeout`, and loads it if the session is new.
     pub(super) fn lock_etcd(&self, timeout: Duration) -> Result<MappedMutexGuard<'_, Leading<E>>> {
-        let mut new_session = None;
+        let mut is_new = false;
         let mut leading = self.in_session(&self.etcd.loaded, timeout, |engine| {
-            new_session = Some(engine.session());
-            let etcd = Etcd::open(engine, self.replica.now_ms())?;
-            Ok(Leading { etcd: etcd.with_quota(self.etcd.quota.bytes()).with_group_commit(), waiters: VecDeque::new() })
+            let session = engine.session();
+            let etcd = Etcd::open(engine, self.replica.now_ms())?.with_quota(self.etcd.quota.bytes());
+            is_new = true;
+            Ok(Leading { etcd: etcd.with_group_commit(), session, waiters: VecDeque::new() })
         })?;
-        if let Some(session) = new_session {
-            self.etcd.subscriptions.publish(&leading.etcd);
-            *self.etcd.deadlines.lock() = Some((session, leading.etcd.deadlines()));
-            self.publish_etcd_usage(new_session, leading.etcd.usage());
-            self.etcd.signals.is_congested.send_replace(false);
+        let Leading { etcd, session, .. } = &mut *leading;
+        if is_new {
+            self.etcd.subscriptions.publish(etcd);
+            *self.etcd.deadlines.lock() = Some((*session, etcd.deadlines()));
+            self.publish_etcd_usage(Some(*session), etcd.usage());
+            self.publish_congestion(etcd);
         }
         // The previous caller's limit was that of its connection.
-        leading.etcd.limit_answers(usize::MAX);
+        etcd.limit_answers(usize::MAX);
         Ok(leading)
     }
 
@@ -84,8 +91,12 @@ impl<E: Engine> Node<E> {
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>,
     ) -> std::result::Result<R, Status> {
         let _permit = self.lanes.enter(lane).await?;
-        let result =
-            self.lock_etcd(QUEUE_TIMEOUT).and_then(|mut leading| call(&mut leading.etcd, self.replica.now_ms()));
+        let result = self.lock_etcd(QUEUE_TIMEOUT).and_then(|mut leading| {
+            let (Leading { etcd, session, .. }, now_ms) = (&mut *leading, self.replica.now_ms());
+            etcd.catch_up(&mut SessionLog(&self.replica, *session), now_ms);
+            self.etcd.subscriptions.publish(etcd);
+            call(etcd, now_ms)
+        });
         result.map_err(|error| self.refuse_etcd(error))
     }
 
@@ -107,19 +118,29 @@ impl<E: Engine> Node<E> {
         lane: Lane,
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>,
     ) -> std::result::Result<(Result<R>, Commit), Status> {
-        if *self.etcd.signals.is_congested.borrow() || self.etcd.signals.turn.try_lock().is_err() {
-            let room = tokio::time::timeout(QUEUE_TIMEOUT, self.wait_for_room(lane));
-            room.await.map_err(|_| Status::unavailable(BUSY))?;
-        }
-        let _permit = self.lanes.enter(lane).await?;
+        let admission = tokio::time::timeout(QUEUE_TIMEOUT, self.admit_write(lane)).await;
+        let _permit = admission.map_err(|_| Status::unavailable(BUSY))?;
         self.queue_write_now(call).map_err(|error| self.refuse_etcd(error))
     }
 
-    async fn wait_for_room(&self, lane: Lane) {
-        let signals = &self.etcd.signals;
-        let _turn = if matches!(lane, Lane::ReservedKeys) { None } else { Some(signals.turn.lock().await) };
-        // The node owns the sender.
-        drop(signals.is_congested.subscribe().wait_for(|is_congested| !is_congested).await);
+    /// Waits for a permit of the lane at a moment when the queue has room.
+    async fn admit_write(&self, lane: Lane) -> SemaphorePermit<'_> {
+        let Signals { is_congested, turn, .. } = &self.etcd.signals;
+        if turn.try_lock().is_ok() {
+            let permit = self.lanes.enter_without_timeout(lane).await;
+            if !*is_congested.borrow() {
+                return permit;
+            }
+        }
+        let _turn = if matches!(lane, Lane::ReservedKeys) { None } else { Some(turn.lock().await) };
+        loop {
+            // The node owns the sender.
+            drop(is_congested.subscribe().wait_for(|is_congested| !is_congested).await);
+            let permit = self.lanes.enter_without_timeout(lane).await;
+            if !*is_congested.borrow() {
+                return permit;
+            }
+        }
     }
 
     /// [`Node::queue_write`] for a small write whose caller is in a lane.
@@ -128,7 +149,7 @@ impl<E: Engine> Node<E> {
         call: impl FnOnce(&mut Etcd<E>, u64) -> Result<R>,
     ) -> Result<(Result<R>, Commit)> {
         let mut leading = self.lock_etcd(QUEUE_TIMEOUT)?;
-        // The task has ended, or will fail the waiting writes under this mutex.
+        // The task only finishes the earlier writes.
         if *self.stop.borrow() {
             return Err(unavailable(STOPPED).into());
         }
@@ -155,18 +176,18 @@ impl<E: Engine> Node<E> {
     }
 
     /// One round of the task. Returns whether entries are in flight.
-    fn advance_etcd(&self, is_stopping: bool) -> bool {
+    fn advance_etcd(&self, is_last: bool) -> bool {
         let mut loaded = loop {
             if let Ok(loaded) = lock(&self.etcd.loaded, QUEUE_TIMEOUT) {
                 break loaded;
             }
         };
         // Not `lock_etcd`: the entries of a session that has ended may still be committed.
-        let Some((session, Leading { etcd, waiters })) = &mut *loaded else { return false };
-        etcd.advance(&mut SessionLog(&self.replica, *session), self.replica.now_ms());
-        if is_stopping {
+        let Some((_, Leading { etcd, session, waiters })) = &mut *loaded else { return false };
+        if is_last {
             etcd.abandon(unavailable(STOPPED));
         }
+        etcd.advance(&mut SessionLog(&self.replica, *session), self.replica.now_ms());
         self.etcd.subscriptions.publish(etcd);
         etcd.forget_compacted(self.etcd.subscriptions.oldest_unread());
         self.publish_congestion(etcd);
@@ -183,10 +204,20 @@ impl<E: Engine> Node<E> {
     }
 }
 
-/// Proposes the queued writes and reports their outcomes, until the scheduler stops.
+/// Fails the waiting writes when the task is cancelled.
+struct Committer<E: Engine>(Arc<Node<E>>);
+
+impl<E: Engine> Drop for Committer<E> {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.0.advance_etcd(true);
+        }
+    }
+}
+
+/// Proposes the queued writes and reports their outcomes. Cancel it only after the node has stopped and drained.
 pub(crate) async fn keep_committing<E: Engine>(node: Arc<Node<E>>) {
-    let mut stop = node.stop.clone();
-    let mut stopped = std::pin::pin!(async { drop(stop.wait_for(|stopped| *stopped).await) });
+    let Committer(node) = &Committer(node);
     let mut is_committing = false;
     loop {
         tokio::select! {
@@ -197,9 +228,7 @@ pub(crate) async fn keep_committing<E: Engine>(node: Arc<Node<E>>) {
                 }
             }
             () = node.replica.progress.notified(), if is_committing => {}
-            () = &mut stopped => break,
         }
         is_committing = node.advance_etcd(false);
     }
-    node.advance_etcd(true);
 }

@@ -330,7 +330,8 @@ mod tests {
         node.replica.view().wait_for(|view| view.leads).await.unwrap();
         tokio::spawn(crate::shell::ext::etcd::keep_committing(node.clone()));
         let service = EtcdService(node.clone());
-        let lock = || timeout(6 * QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
+        let lock =
+            || timeout(6 * QUEUE_TIMEOUT, service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));
         let key = lock().await.unwrap().unwrap().into_inner().key;
 
         let mut waiting = Box::pin(service.lock(Request::new(LockRequest { name: "l".into(), lease: 0 })));

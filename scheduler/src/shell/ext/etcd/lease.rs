@@ -11,6 +11,8 @@ use proto::etcdserverpb::{
 };
 use storage::Engine;
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::EtcdService;
@@ -18,7 +20,7 @@ use crate::group::not_leading;
 use crate::shell::access::QUEUE_TIMEOUT;
 use crate::shell::lanes::Lane;
 use crate::shell::node::Node;
-use crate::shell::streams::{Answers, serve};
+use crate::shell::streams::serve;
 
 /// The interval between checks for expired leases.
 const LOOK: Duration = Duration::from_millis(500);
@@ -40,13 +42,15 @@ impl<E: Engine> Lease for EtcdService<E> {
         self.0.answer_write(Lane::Etcd, request.remote_addr(), |etcd, _| etcd.revoke(request.get_ref().id)).await
     }
 
-    type LeaseKeepAliveStream = Answers<LeaseKeepAliveResponse>;
+    type LeaseKeepAliveStream = BoxStream<LeaseKeepAliveResponse>;
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        Ok(Response::new(serve(self.0.clone(), request.into_inner(), Lane::Liveness, on_keep_alive)))
+        let (node, renewals) =
+            (self.0.clone(), serve(self.0.clone(), request.into_inner(), Lane::Liveness, on_keep_alive));
+        Ok(Response::new(Box::pin(renewals.then(move |renewal| confirm_end(node.clone(), renewal)))))
     }
 
     async fn lease_time_to_live(
@@ -88,6 +92,17 @@ fn on_keep_alive<E: Engine>(
     Ok(node.complete(LeaseKeepAliveResponse { header, id: request.id, ttl }))
 }
 
+/// Reports a lease as gone only when its expiry is committed. Otherwise its keys could still be read, or even stay.
+async fn confirm_end<E: Engine>(
+    node: Arc<Node<E>>,
+    renewal: Result<LeaseKeepAliveResponse, Status>,
+) -> Result<LeaseKeepAliveResponse, Status> {
+    let Ok(LeaseKeepAliveResponse { id, ttl: 0, .. }) = renewal else { return renewal };
+    node.write_etcd(Lane::ReservedKeys, |_, _| Ok(())).await?;
+    // It exists again if a failover has lost the expiry.
+    node.read_etcd(Lane::ReservedKeys, |etcd, now_ms| Ok(node.complete(etcd.keep_alive(id, now_ms)))).await
+}
+
 /// Ends leases whose time is over, as long as the process runs and whenever it leads.
 pub(crate) async fn end_leases<E: Engine>(node: Arc<Node<E>>) {
     let (mut stop, view) = (node.stop.clone(), node.replica.view());
@@ -101,7 +116,8 @@ pub(crate) async fn end_leases<E: Engine>(node: Arc<Node<E>>) {
         let overdue = node.read_etcd(Lane::ReservedKeys, |etcd, now_ms| Ok(etcd.overdue(now_ms))).await;
         for id in overdue.unwrap_or_default() {
             // One at a time, so that clients get their turn.
-            if node.queue_write(Lane::ReservedKeys, |etcd, now_ms| etcd.expire(id, now_ms)).await.is_err() {
+            let queued = node.queue_write(Lane::ReservedKeys, |etcd, now_ms| etcd.expire(id, now_ms)).await;
+            if queued.and_then(|(result, _)| result.map_err(|error| node.refuse_etcd(error))).is_err() {
                 break;
             }
         }

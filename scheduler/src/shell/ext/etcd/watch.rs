@@ -13,7 +13,7 @@ use proto::etcdserverpb::watch_server::Watch as WatchService;
 use proto::etcdserverpb::{Event, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use storage::Engine;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -27,8 +27,9 @@ use crate::shell::streams::Answers;
 
 /// Answers that gRPC has not taken yet.
 pub(super) const OUTGOING: usize = 1;
-/// The interval of progress notifications for idle watches that request them.
-const PROGRESS: Duration = Duration::from_secs(600);
+/// The interval of progress notifications for idle watches that request them. etcd has a setting, which Kubernetes'
+/// installers lower to this.
+const PROGRESS: Duration = Duration::from_secs(5);
 /// What a watch takes in memory beside its keys, roughly.
 const WATCH_BYTES: usize = 300;
 /// Stands for all watches of a stream, and for one that did not come into being.
@@ -110,6 +111,7 @@ impl<E: Engine> Stream<E> {
         let mut deposed = std::pin::pin!(node.deposed());
         let (mut revisions, inbox) = (self.node.etcd.subscriptions.revisions(), self.inbox.clone());
         let mut progress = interval_at(Instant::now() + PROGRESS, PROGRESS);
+        progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let answers = self.answers.clone();
         let (mut listens, mut asked) = (true, false);
         while listens || !self.watches.is_empty() {
@@ -242,6 +244,9 @@ impl<E: Engine> Stream<E> {
 
     /// Sends progress notifications to the idle watches that have requested them.
     async fn send_progress(&mut self) -> Result<(), End> {
+        if !self.watches.values().any(|followed| followed.wants_progress) {
+            return Ok(());
+        }
         let revision = self.revision().await?;
         let mut quiet = Vec::new();
         for (id, followed) in &mut self.watches {
