@@ -165,8 +165,18 @@ async fn measure(servers: &mut Servers, addresses: &[String], case: Case) -> Vec
             let probe = || spawn("pd", leader, &format!("{call} -pause 2ms"));
             let idle = millis(&go::finish(probe()));
             let [_, busy] = [writers(64), probe()].map(go::finish);
-            let names = ["p50 ms", "p99 ms", "p50 ms beside 64 writers", "p99 ms beside 64 writers"];
-            names.into_iter().zip([idle, millis(&busy)].concat()).collect()
+            // The writers saturate the machine, which delays any process.
+            let (mut other, addresses) = start(System::TinyKv, case).await.expect("our own system takes part");
+            let Servers::TinyKv(other) = &mut other else { unreachable!() };
+            let flags = format!("-warm-up {warm_up:?} -measure {time:?} -operation put -clients 64");
+            let neighbours = go::spawn_at("etcd", &addresses[other.leading_scheduler().await], &flags);
+            let [_, crowded] = [neighbours, probe()].map(go::finish);
+            let names = [
+                ["p50 ms", "p99 ms"],
+                ["p50 ms beside 64 writers", "p99 ms beside 64 writers"],
+                ["p50 ms beside those of another cluster", "p99 ms beside those of another cluster"],
+            ];
+            names.concat().into_iter().zip([idle, millis(&busy), millis(&crowded)].concat()).collect()
         }
     }
 }
