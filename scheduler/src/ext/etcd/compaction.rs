@@ -26,12 +26,14 @@ pub(super) struct Progress {
     compacted: i64,
     /// What the changes before this revision have replaced is deleted from the disk.
     deleted_before: i64,
+    /// The revision of the last compaction that a client has requested in this session.
+    pub(super) requested: Option<i64>,
 }
 
 impl Progress {
     /// An interrupted compaction may have left versions on the disk, which the next one deletes.
     pub(super) fn new(compacted: i64) -> Self {
-        Self { compacted, deleted_before: 0 }
+        Self { compacted, deleted_before: 0, requested: None }
     }
 }
 
@@ -45,6 +47,7 @@ impl<E: Engine> Etcd<E> {
             return Err(Refusal::Compacted.into());
         }
         self.compact_to(request.revision)?;
+        self.compaction.requested = Some(request.revision);
         Ok(CompactionResponse { header: header(self.history.sealed()) })
     }
 

@@ -250,7 +250,8 @@ impl<E: Engine> Etcd<E> {
 
     /// Starts a watch. Later compactions do not cancel it as long as it keeps up.
     pub fn watch(&self, request: &WatchCreateRequest) -> Watch {
-        Watch::start(request, &self.history)
+        // As in etcd, a client's compaction takes the previous versions of its revision. Kubernetes' tests expect that.
+        Watch::start(request, &self.history, self.compaction.requested.filter(|it| *it == self.history.compacted()))
     }
 
     /// The events that a watch has not received yet.

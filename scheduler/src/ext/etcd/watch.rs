@@ -20,6 +20,8 @@ pub struct Watch {
     next: i64,
     /// It began before that revision was compacted, so it may read what memory has kept.
     is_running: bool,
+    /// The revision whose events get no previous version.
+    hides_previous_at: Option<i64>,
     puts: bool,
     deletions: bool,
     previous: bool,
@@ -45,6 +47,7 @@ impl Watch {
             keys: keys(first, &request.range_end),
             next: if request.start_revision > 0 { request.start_revision } else { now + 1 },
             is_running: request.start_revision <= 0,
+            hides_previous_at: None,
             puts: !has(FilterType::Noput),
             deletions: !has(FilterType::Nodelete),
             previous: request.prev_kv,
@@ -78,9 +81,9 @@ impl Watch {
     }
 
     /// A watch that begins now, and is therefore entitled to every event that the history still has.
-    pub(super) fn start(request: &WatchCreateRequest, history: &History) -> Self {
+    pub(super) fn start(request: &WatchCreateRequest, history: &History, hides_previous_at: Option<i64>) -> Self {
         let watch = Self::new(request, history.committed());
-        Self { is_running: watch.next >= history.compacted(), ..watch }
+        Self { is_running: watch.next >= history.compacted(), hides_previous_at, ..watch }
     }
 
     /// The next events up to a committed revision.
@@ -94,9 +97,10 @@ impl Watch {
         let mut events;
         (events, self.next) = history.events(&self.keys, self.next..revision + 1, BATCH_BYTES);
         events.retain(|event| if event.r#type() == EventType::Put { self.puts } else { self.deletions });
-        if !self.previous {
-            events.iter_mut().for_each(|event| event.prev_kv = None);
-        }
+        let is_hidden = |event: &&mut Event| {
+            !self.previous || event.kv.as_ref().is_some_and(|kv| Some(kv.mod_revision) == self.hides_previous_at)
+        };
+        events.iter_mut().filter(is_hidden).for_each(|event| event.prev_kv = None);
         News::Events(events)
     }
 }

@@ -43,7 +43,8 @@ fn a_running_watch_gets_every_event_that_compactions_overtake() {
     assert_eq!(drain(&etcd, &mut from_now), Some((3..=11).collect()));
     assert_eq!(drain(&etcd, &mut resumed), Some((2..=11).collect()));
     assert_eq!(drain(&etcd, &mut watch(&etcd, 10)), None, "a new watch cannot start before the compaction");
-    assert_eq!(drain(&etcd, &mut watch(&etcd, 11)), Some(vec![11]));
+    let news = etcd.news(&mut watch(&etcd, 11));
+    assert!(matches!(news, News::Events(events) if events.len() == 1 && events[0].prev_kv.is_none()), "as in etcd");
 
     let mut lagging = watch(&etcd, 11);
     etcd.put(&put("k", "")).unwrap();
@@ -61,7 +62,8 @@ fn automatic_compaction_keeps_the_history_that_fits_and_cancels_only_a_watch_tha
     write(MAX_PAST_BYTES / value.len() + 14);
     let (newest, readable) = (etcd.revision(), (MAX_PAST_BYTES / value.len()) as i64);
     assert_eq!(drain(&etcd, &mut watch(&etcd, newest - readable + 4)).map(|all| all.len() as i64), Some(readable - 3));
-    assert_eq!(drain(&etcd, &mut watch(&etcd, newest - readable - 2)), None);
+    let News::Compacted(oldest) = etcd.news(&mut watch(&etcd, newest - readable - 2)) else { panic!("it is kept") };
+    assert!(drain(&etcd, &mut watch(&etcd, oldest)).is_some(), "even the oldest event has its prev_kv");
     assert_eq!(drain(&etcd, &mut lagging), None);
 }
 
