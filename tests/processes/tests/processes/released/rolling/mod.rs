@@ -166,6 +166,11 @@ async fn roll(release: Release, schedulers: usize, arrange: fn(&mut [Member])) -
 
 /// Stops the cluster, and compares the stores' engines key by key.
 async fn assert_equal_replicas(mut cluster: Cluster) {
+    // A stopping leader writes the locks in its memory to the log, which a store that has stopped earlier would miss.
+    for member in (0..cluster.store_count()).map(Member::Store) {
+        stop(&mut cluster, member).await;
+        start(&mut cluster, member).await;
+    }
     cluster.wait_equal_applied(BOUND).await;
     // Without a scheduler, GC writes nothing between the stops of two stores.
     (0..cluster.scheduler_addrs().len()).for_each(|number| cluster.kill_scheduler_number(number));
