@@ -14,7 +14,6 @@ mod own_keys;
 mod page;
 pub mod register;
 mod report;
-pub mod revisions;
 #[cfg(test)]
 mod tests;
 mod timeline;

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chaos::revisions::{Entry, Event, History, PREFIX, Request, Response};
 use chaos::{Error, Load};
 use futures_util::{StreamExt, stream};
 use proto::client::Carrier;
@@ -17,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use crate::Result;
+use crate::revisions::{Entry, Event, History, PREFIX, Request, Response};
 
 const WRITERS: usize = 32;
 const KEYS: u64 = 16;

@@ -9,6 +9,7 @@ mod etcd;
 mod faults;
 mod jobs;
 mod operator;
+mod revisions;
 mod settings;
 mod testbed;
 mod tools;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Error;
+use chaos::Error;
 
 /// The prefix of the workload's keys.
 pub const PREFIX: &str = "chaos/";
