@@ -3,10 +3,6 @@
 //! It waits for nothing. Its owner calls [`Member::work`] after everything that it has told it, and looks at [`Member::view`] and
 //! [`Member::outcome`] for what has come of it. Time is a parameter: milliseconds that never go back, with any beginning.
 //! They must include the time for which the machine was suspended.
-//!
-//! Invariants: there is a session only while this member leads, and only one that began with everything in the log applied; a lease ends before
-//! anybody else can have been elected. For the latter a member that was started votes for nobody during one election timeout, as it does not
-//! remember whom it has promised not to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,10 +21,11 @@ use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
 use super::outdated::Witness;
 use super::reach::Reach;
+use super::sessions::Sessions;
 use super::snapshots::SnapshotBuilder;
 use super::status::{EtcdSpace, Peers, ProcessStatus, STATUS};
 use super::writes::Writes;
-use super::{LEASE_MS, change, joining, settings};
+use super::{change, joining, settings};
 use crate::state::records::{MEMBERS, Records};
 
 /// Where a write stands in the log.
@@ -71,30 +68,16 @@ impl View {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Session {
-    number: u64,
-    term: u64,
-    lease_until_ms: u64,
-    /// The last round in which a quorum has confirmed this leader.
-    confirmed_round: u64,
-}
-
 /// See the module's documentation.
 pub struct Member<E: Engine> {
     pub(super) node: RawNode<Log<E>>,
     pub(super) members: Arc<BTreeMap<u64, pdpb::Member>>,
-    session: Option<Session>,
-    /// Number of the last session.
-    sessions: u64,
+    pub(super) sessions: Sessions,
     /// In this term it has given its leadership away, or tried to.
     pub(super) handed_over_in: u64,
     /// See [`Member::corrupted_members`].
     pub(super) corrupted_followers: BTreeSet<u64>,
     pub(super) tenure: Tenure,
-    /// The number of the last request for a lease.
-    round: u64,
-    lease_ms: u64,
     pub(super) writes: Writes,
     pub(super) disk: Disk,
     pub(super) peers: Peers,
@@ -127,13 +110,10 @@ impl<E: Engine> Member<E> {
         let mut member = Self {
             node,
             members,
-            session: None,
-            sessions: 0,
+            sessions: Sessions::default(),
             handed_over_in: 0,
             corrupted_followers: BTreeSet::new(),
             tenure: Tenure::default(),
-            round: 0,
-            lease_ms: LEASE_MS,
             writes: Writes::default(),
             disk: Disk::default(),
             peers: Peers::default(),
@@ -153,12 +133,6 @@ impl<E: Engine> Member<E> {
             member.node.campaign().map_err(|error| storage::Error::Engine { message: error.to_string() })?;
         }
         Ok(member)
-    }
-
-    /// Shortens the lease for clocks whose rates may be off by `percent`. At 100 there is none.
-    #[cfg(any(feature = "shell", test))]
-    pub(crate) fn set_max_clock_drift(&mut self, percent: u64) {
-        self.lease_ms = settings::lease_ms(percent);
     }
 
     /// One tick of the clock, [`super::TICK_MS`] after the last one or later.
@@ -298,7 +272,7 @@ impl<E: Engine> Member<E> {
 
     /// Like [`Member::propose`], for an owner that encodes the changes outside its mutex.
     pub(crate) fn propose_encoded(&mut self, session: u64, change: Bytes) -> storage::Result<Position> {
-        if self.session.is_none_or(|current| current.number != session) {
+        if self.current_session() != Some(session) {
             return Err(not_leading());
         }
         let proposed = self.node.propose(Bytes::new(), change);
@@ -322,11 +296,6 @@ impl<E: Engine> Member<E> {
     #[cfg(any(feature = "shell", test))]
     pub(crate) fn is_committed(&self, at: Position) -> bool {
         self.node.raft.committed() >= at.index && self.node.raft.log_term(at.index) == Some(at.term)
-    }
-
-    /// Nobody can tell what has become of a write: the state is to be loaded anew, once everything in the log is applied.
-    pub fn end_session(&mut self) {
-        self.session = None;
     }
 
     /// Gives the leadership to a member with a good disk and most of the log. Returns false if this one does not
@@ -410,66 +379,12 @@ impl<E: Engine> Member<E> {
             if let Ok(members) = self.node.apply_conf_change(change.clone()) {
                 joining::keep_record(&change, update.state());
                 update.set_members(members);
-                if let Some(session) = &mut self.session {
-                    session.lease_until_ms = 0; // others may decide now
-                }
+                // Another quorum may elect now.
+                self.end_lease();
             }
         } else if let Err(error) = change::add_to(update.state(), entry.data.clone()) {
             let message = format!("scheduler log: cannot decode entry {}: {error}", entry.index);
             self.node.store().mark_corrupted(&storage::Error::Corrupted { message });
-        }
-    }
-
-    /// Sees whether this member leads. Returns true if a session begins.
-    fn follow_leadership(&mut self) -> bool {
-        let raft = &self.node.raft;
-        let (leads, term) = (raft.is_leader(), raft.term());
-        if self.session.is_some_and(|session| !leads || session.term != term) {
-            info!(self.logger, "no longer the leader"; "term" => term);
-            self.session = None;
-        }
-        if self.writes.failure.is_some() {
-            return false;
-        }
-        let knows_all = raft.committed_in_term() && raft.applied() == raft.last_index();
-        if self.session.is_some() || !leads || !knows_all || self.handed_over_in == term {
-            return false;
-        }
-        self.sessions += 1;
-        self.session = Some(Session { number: self.sessions, term, lease_until_ms: 0, confirmed_round: 0 });
-        info!(self.logger, "became the leader"; "term" => term, "members" => self.members.len());
-        true
-    }
-
-    /// Asks the others whether this member still leads. Their answer counts from now. Returns the round's number.
-    pub(crate) fn ask_for_lease(&mut self, now_ms: u64) -> u64 {
-        self.round += 1;
-        if !self.is_alone() {
-            // Before its first commit a leader has nothing to extend.
-            drop(self.node.read_index([now_ms, self.round].map(u64::to_be_bytes).concat().into()));
-        }
-        self.round
-    }
-
-    /// The session, if a quorum has confirmed it in `round` or later. A request that arrived before that round may be
-    /// served in it, whatever the clocks do.
-    #[cfg(any(feature = "shell", test))]
-    pub(crate) fn confirmed_session(&self, round: u64) -> Option<u64> {
-        self.session.filter(|session| session.confirmed_round >= round).map(|session| session.number)
-    }
-
-    /// How long a request waits for a confirmation, or for a new leader's session. Slow quorums get longer.
-    #[cfg(any(feature = "shell", test))]
-    pub(crate) fn confirmation_timeout_ms(&self) -> u64 {
-        2 * (super::ELECTION_TICKS + self.node.quorum_latency()) as u64 * super::TICK_MS
-    }
-
-    fn extend_lease(&mut self, ready: &Ready) {
-        let Some(session) = &mut self.session else { return };
-        for read in &ready.read_states {
-            let ([asked_ms, round], _) = read.request_ctx.as_chunks() else { continue };
-            session.lease_until_ms = session.lease_until_ms.max(u64::from_be_bytes(*asked_ms) + self.lease_ms);
-            session.confirmed_round = session.confirmed_round.max(u64::from_be_bytes(*round));
         }
     }
 
@@ -491,16 +406,11 @@ impl<E: Engine> Member<E> {
         if raft.is_promotable() || raft.hears_leader() || self.peers.is_heard(leader_id) { leader_id } else { 0 }
     }
 
-    pub(super) fn current_session(&self) -> Option<u64> {
-        self.session.map(|session| session.number)
-    }
-
     /// What others may know now.
     pub fn view(&self) -> View {
-        let lease = |session: Session| if self.is_alone() { u64::MAX } else { session.lease_until_ms };
         View {
             leads: self.leads(),
-            session: self.session.map(|session| (session.number, lease(session))),
+            session: self.leased_session(),
             leader_id: self.leader_id(),
             members: self.members.clone(),
             learners: self.node.raft.tracker().configuration().learners.clone(),

@@ -39,6 +39,7 @@ pub(crate) mod reach;
 mod redundancy;
 #[cfg(any(feature = "shell", test))]
 mod senders;
+mod sessions;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;
