@@ -13,8 +13,8 @@ use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::response_op;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader,
-    TxnRequest, TxnResponse, WatchCreateRequest,
+    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    TxnResponse, WatchCreateRequest,
 };
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
@@ -133,10 +133,6 @@ fn put_if_different<E: Engine>(etcd: &mut Etcd<E>, put: PutRequest) -> state::Re
 }
 
 impl<E: Engine> EtcdService<E> {
-    fn header(&self) -> Option<ResponseHeader> {
-        Some(ResponseHeader { revision: self.0.etcd.subscriptions.revision(), ..ResponseHeader::default() })
-    }
-
     /// Charges a call that waits for changes under `name` like a watch.
     fn reserve_memory(&self, client: Client, name: &Bytes) -> Result<Reservation, Status> {
         let watch = WatchCreateRequest { key: name.clone(), range_end: name.clone(), ..Default::default() };
@@ -203,7 +199,7 @@ impl<E: Engine> Lock for EtcdService<E> {
         let client = request.remote_addr();
         let LockRequest { name, lease } = request.into_inner();
         let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(client, name, lease, Bytes::new()).await?).await?;
-        Ok(Response::new(self.0.complete(LockResponse { header: self.header(), key })))
+        Ok(Response::new(self.0.complete(LockResponse { header: self.0.etcd_header(), key })))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
@@ -220,7 +216,7 @@ impl<E: Engine> Election for EtcdService<E> {
         let client = request.remote_addr();
         let CampaignRequest { name, lease, value } = request.into_inner();
         let leader = Some(self.wait_for_turn(self.enqueue(client, name, lease, value).await?).await?);
-        Ok(Response::new(self.0.complete(CampaignResponse { header: self.header(), leader })))
+        Ok(Response::new(self.0.complete(CampaignResponse { header: self.0.etcd_header(), leader })))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {

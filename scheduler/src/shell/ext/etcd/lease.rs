@@ -7,7 +7,6 @@ use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    ResponseHeader,
 };
 use storage::Engine;
 use tokio::sync::mpsc;
@@ -88,8 +87,7 @@ fn on_keep_alive<E: Engine>(
     if confirm()? != session {
         return Err(node.refuse_etcd(not_leading().into()));
     }
-    let header = Some(ResponseHeader { revision: node.etcd.subscriptions.revision(), ..ResponseHeader::default() });
-    Ok(node.complete(LeaseKeepAliveResponse { header, id: request.id, ttl }))
+    Ok(node.complete(LeaseKeepAliveResponse { header: node.etcd_header(), id: request.id, ttl }))
 }
 
 /// Reports a lease as gone only when its expiry is committed. Otherwise its keys could still be read, or even stay.

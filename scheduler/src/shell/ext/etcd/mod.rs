@@ -146,6 +146,11 @@ impl<E: Engine> Node<E> {
         }
     }
 
+    /// A header with the newest committed revision, for a response that does not lock the state.
+    fn etcd_header(&self) -> Option<ResponseHeader> {
+        Some(ResponseHeader { revision: self.etcd.subscriptions.revision(), ..ResponseHeader::default() })
+    }
+
     /// Fills in what the state does not know of itself.
     fn complete<A: Answer>(&self, mut answer: A) -> A {
         let header = answer.header().get_or_insert_default();
