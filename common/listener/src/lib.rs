@@ -35,7 +35,7 @@ pub use connection::Connection;
 pub use connections::Connections;
 pub use files::{FileBudget, raise_file_limit};
 pub use messages::Counted;
-pub use serve::{Http2, serve};
+pub use serve::{FirstRequest, Http2, serve};
 
 /// A client speaks as soon as it is connected; so much time is for slow networks and lost packets.
 const FIRST_WORDS: Duration = Duration::from_secs(5);

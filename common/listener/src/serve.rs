@@ -14,7 +14,7 @@
 //!
 //! A deadline in the request's headers is the client's business: it resets the stream when that is over, and the request ends here.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::panic::AssertUnwindSafe;
@@ -32,7 +32,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::server::Connected;
@@ -80,6 +81,19 @@ impl Http2 {
     }
 }
 
+/// An extension of a connection's first request, through which the service can choose the connection's runtime.
+#[derive(Clone, Debug)]
+pub struct FirstRequest(mpsc::UnboundedSender<Handle>);
+
+impl FirstRequest {
+    /// Lets `runtime` run the connection and its later requests. The listener's runtime still polls the socket and the
+    /// timers, so it must end last.
+    pub fn move_connection_to(self, runtime: &Handle) {
+        // The connection may have closed.
+        drop(self.0.send(runtime.clone()));
+    }
+}
+
 /// Serves `service` on `connections` until `stop`. Requests that run by then are finished first; new ones are not taken.
 pub async fn serve<C, S>(connections: impl Stream<Item = C>, service: S, http2: Http2, stop: impl Future<Output = ()>)
 where
@@ -98,7 +112,16 @@ where
                 connection = connections.next() => connection,
             };
             let Some(connection) = connection else { break };
-            tokio::spawn(serve_connection(connection, service.clone(), http2, stopped.clone()));
+            let (first, mut moves) = mpsc::unbounded_channel();
+            let mut serving =
+                Box::pin(serve_connection(connection, service.clone(), http2, FirstRequest(first), stopped.clone()));
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    Some(runtime) = moves.recv() => drop(runtime.spawn(serving)),
+                    () = &mut serving => {}
+                }
+            });
         }
     }
     drop(stopped);
@@ -106,7 +129,7 @@ where
     stopping.closed().await;
 }
 
-async fn serve_connection<C, S>(connection: C, service: S, http2: Http2, mut stopped: watch::Receiver<()>)
+async fn serve_connection<C, S>(connection: C, service: S, http2: Http2, first: FirstRequest, mut stopped: watch::Receiver<()>)
 where
     C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible> + Send + 'static,
@@ -114,10 +137,13 @@ where
 {
     let info = connection.connect_info();
     let connection = Watched::new(connection, http2.ping_interval.saturating_add(http2.ping_timeout));
-    let service = RefCell::new(service);
+    let (service, first) = (RefCell::new(service), Cell::new(Some(first)));
     let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(info.clone());
+        if let Some(first) = first.take() {
+            request.extensions_mut().insert(first);
+        }
         service.borrow_mut().call(request)
     });
     let requests = Requests { waiting: Arc::default(), may_block: http2.requests_may_block };
@@ -251,11 +277,13 @@ impl Work {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
     use std::sync::atomic::AtomicUsize;
 
     use hyper::client::conn::http2 as client;
     use hyper_util::rt::TokioExecutor;
     use tokio::io::DuplexStream;
+    use tokio::runtime::Runtime;
     use tokio::sync::Notify;
 
     use super::*;
@@ -297,6 +325,8 @@ mod tests {
     #[derive(Clone)]
     struct Paths(Arc<Notify>);
 
+    static OTHER: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+
     impl Service<http::Request<Body>> for Paths {
         type Response = http::Response<Body>;
         type Error = Infallible;
@@ -306,12 +336,14 @@ mod tests {
             Poll::Ready(Ok(()))
         }
 
-        fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-            let bell = self.0.clone();
+        fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+            let (bell, first) = (self.0.clone(), request.extensions_mut().remove::<FirstRequest>());
             Box::pin(async move {
                 match request.uri().path() {
                     "/later" => bell.notified().await,
                     "/never" => panic!("on purpose"),
+                    "/move" => first.unwrap().move_connection_to(OTHER.handle()),
+                    "/moved" => assert!(first.is_none() && Handle::current().id() == OTHER.handle().id()),
                     _ => {}
                 }
                 Ok(http::Response::new(Body::empty()))
@@ -378,6 +410,15 @@ mod tests {
         server.ask("/now").await.unwrap();
         server.later.notify_one();
         later.await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_first_request_can_move_its_connection_which_still_obeys_a_stop() {
+        let mut server = start().await;
+        server.ask("/move").await.unwrap();
+        server.ask("/moved").await.unwrap();
+        server.stop.notify_one();
+        server.served.await.unwrap();
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use security::Security;
 use slog::{Logger, info};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::clock::SystemClock;
@@ -42,8 +42,12 @@ pub fn run_with(settings: Settings) -> Result<()> {
     let logger = log.logger();
     // The runtime ends before the log, so that what its tasks log last is written too.
     let runtime = Runtime::new()?;
+    let etcd_runtime = Builder::new_multi_thread().enable_all().thread_name("etcd").build()?;
+    let extra = ExtraOptions { etcd_runtime: Some(etcd_runtime.handle().clone()), ..extra };
     let result = runtime.block_on(start(config, extra, logger.clone()));
     logging::supervisor::stopping();
+    // Its connections use the other runtime's timers.
+    etcd_runtime.shutdown_timeout(TASKS_END);
     runtime.shutdown_timeout(TASKS_END);
     match &result {
         Ok(()) => info!(logger, "stopped"),

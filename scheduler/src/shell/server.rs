@@ -114,6 +114,8 @@ pub(super) struct ExtraOptions {
     pub(super) database: Option<Arc<program::OpenDirectory>>,
     /// An operator lets an outdated directory continue.
     pub(super) accepts_loss: bool,
+    /// Runs etcd's connections and commits; by default, the current runtime does.
+    pub(super) etcd_runtime: Option<Handle>,
 }
 
 /// The configured addresses of the other schedulers.
@@ -170,6 +172,7 @@ pub(super) async fn serve_with<E: Engine>(
     });
     tokio::pin!(serving);
     let (peers, database) = (peers(&options, &extra), extra.database.clone());
+    let etcd_runtime = extra.etcd_runtime.clone().unwrap_or_else(Handle::current);
     let (node, threads) = tokio::select! {
         opened = open(engine.clone(), &options, extra, &gate.progress, stopped.clone(), &logger) => opened?,
         () = &mut serving => return Ok(()),
@@ -177,15 +180,15 @@ pub(super) async fn serve_with<E: Engine>(
         () = &mut shutdown => return Ok(()),
     };
     ready(node.cluster_id)?;
-    opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
+    opener.send_replace(Some(Arc::new(services(&node, &options, etcd_runtime.clone(), stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
     supervisor::started();
 
     let mut periodic = JoinSet::new();
     periodic.spawn(health::tick(node.clone()));
     periodic.spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
-    periodic.spawn(etcd::keep_committing(node.clone()));
-    periodic.spawn(etcd::end_leases(node.clone()));
+    periodic.spawn_on(etcd::keep_committing(node.clone()), &etcd_runtime);
+    periodic.spawn_on(etcd::end_leases(node.clone()), &etcd_runtime);
     periodic.spawn(tso_window::keep_renewing(node.clone()));
     if let Some(database) = database {
         periodic.spawn(disk_space::keep_measuring(node.replica.clone(), database));
@@ -238,7 +241,12 @@ async fn first_panic(tasks: &mut JoinSet<()>) -> Option<JoinError> {
     }
 }
 
-fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: watch::Receiver<bool>) -> Started {
+fn services<E: Engine>(
+    node: &Arc<Node<E>>,
+    options: &ServeOptions,
+    etcd_runtime: Handle,
+    stopped: watch::Receiver<bool>,
+) -> Started {
     let pd = PdServer::new(PdService(node.clone()));
     let features = FeaturesServer::new(FeatureService(node.clone()));
     let health = ClusterHealthServer::new(HealthService(node.clone()));
@@ -263,6 +271,7 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
         pages: pages(node.clone(), options.security.clone(), links),
         guard: Arc::new(SchedulerGuard(node.clone())),
         lanes: node.lanes.clone(),
+        etcd_runtime,
         obstacle: Box::new(move || obstacle(&probed)),
     }
 }

@@ -1,6 +1,9 @@
 //! Lets the port respond to `/health` and `/ready` before the scheduler has started, which takes long if it has to wait
 //! for the group that it joins. It also responds to the probes of other empty schedulers. Every other request waits
 //! here for the end of the start, and then in its lane.
+//!
+//! A connection that begins with an etcd call moves to the etcd runtime. A runtime serves its tasks in turn, so a
+//! timestamp would otherwise wait behind every etcd request, once for each of its tasks.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,7 +16,9 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use listener::FirstRequest;
 use security::limited::{Admission, Guard};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
@@ -35,6 +40,7 @@ pub(super) struct Started {
     pub(super) pages: Routes,
     pub(super) guard: Arc<dyn Guard>,
     pub(super) lanes: Arc<Lanes>,
+    pub(super) etcd_runtime: Handle,
     /// Why the scheduler is not ready; `None` if it is.
     pub(super) obstacle: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
@@ -116,7 +122,7 @@ impl Service<http::Request<Body>> for Gate {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let (gate, unsent, client) = (self.clone(), self.unsent.clone(), remote_address(&request));
         let is_watch = request.uri().path() == "/etcdserverpb.Watch/Watch";
         Box::pin(async move {
@@ -124,6 +130,11 @@ impl Service<http::Request<Body>> for Gate {
                 return Ok(empty.into_http());
             }
             let Some(started) = gate.wait().await else { return Ok(Status::unavailable(NOT_STARTED).into_http()) };
+            if let Some(first) = request.extensions_mut().remove::<FirstRequest>()
+                && request.uri().path().starts_with("/etcdserverpb.")
+            {
+                first.move_connection_to(&started.etcd_runtime);
+            }
             let (lane, call) = (Lane::of_call(request.uri().path()), started.calls.clone().call(request));
             let response = match lane {
                 Some(lane) => started.lanes.run(lane, call).await.unwrap_or_else(|busy| Ok(busy.into_http())),
