@@ -109,6 +109,8 @@ async fn a_member_without_a_quorum_serves_serializable_reads_and_holds_plain_wat
     // Larger than an HTTP/2 frame, so that the follower reads it in parts before it forwards it.
     let write = txn(Request::RequestPut(PutRequest { value: vec![7; 1 << 20].into(), ..put(1, 0) }));
     wait_until("write", async || kv.txn(write.clone()).await.ok()).await;
+    let too_large = kv.put(PutRequest { value: vec![7; 3 << 20].into(), ..put(2, 0) }).await.unwrap_err();
+    assert_eq!(too_large.message(), "etcdserver: request is too large");
     assert_eq!(wait_until("member list", async || members(true).await.ok()).await, 3);
     let read = RangeRequest { key: "k/1".into(), serializable: true, ..Default::default() };
     wait_until("replication", async || kv.range(read.clone()).await.ok()?.into_inner().kvs.pop()).await;

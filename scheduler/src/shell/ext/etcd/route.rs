@@ -33,6 +33,8 @@ pub(super) async fn is_local(request: http::Request<Body>) -> Result<(http::Requ
         "/etcdserverpb.Cluster/MemberList" => {
             |message| MemberListRequest::decode(message).is_ok_and(|list| !list.linearizable)
         }
+        // A quota's rejection in the middle of a forwarded request would look like a lost connection.
+        "/etcdserverpb.KV/Put" | "/etcdserverpb.KV/DeleteRange" => |_| false,
         _ => return Ok((request, false)),
     };
     let (head, mut rest) = request.into_parts();
