@@ -34,11 +34,12 @@ impl<S: Storage> Raft<S> {
     /// an acknowledgement of entries that this node does not have.
     pub(crate) fn conflicts_with_committed(&mut self, append: &Message) -> bool {
         let committed = self.log.committed();
-        if append.index >= committed {
-            // The conflict came from a second leader of this term, if this one agrees with all committed entries.
-            if self.log.term(append.index).is_ok_and(|term| term == append.log_term) {
-                self.conflict_logged_term = 0;
-            }
+        if append.index >= committed && self.log.term(append.index).is_ok_and(|term| term == append.log_term) {
+            // The conflict came from a second leader of this term, because this one agrees with all committed entries.
+            self.conflict_logged_term = 0;
+            return false;
+        }
+        if append.index > committed {
             return false;
         }
         // Terms never decrease along a log, which shows a conflict with a compacted entry.

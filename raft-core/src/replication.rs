@@ -288,6 +288,10 @@ impl<S: Storage> Raft<S> {
         if response.index > last_index {
             debug!(self.logger, "ignored an acknowledgement above the last index";
                 "from" => response.from, "index" => response.index);
+            // This node has lost entries that the follower has committed. A probe at its last entry shows the conflict.
+            if progress.state == ProgressState::Probe {
+                progress.next = last_index + 1;
+            }
             return;
         }
         if response.index == 0 {

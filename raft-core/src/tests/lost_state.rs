@@ -42,6 +42,14 @@ fn a_conflict_with_a_committed_entry_is_reported_even_if_that_is_compacted() {
 }
 
 #[test]
+fn a_conflict_at_the_commit_index_is_reported() {
+    let mut node = Node::with_log(1, &[1, 2, 3], &[1, 1, 1, 1], 1);
+    node.exchange(heartbeat(1, 4));
+    let probe = Message { index: 4, log_term: 2, ..message(MessageType::MsgAppend, 3, 1, 2) };
+    assert_eq!((node.exchange(probe).len(), node.raw.raft.conflicts_with_leader()), (0, true));
+}
+
+#[test]
 fn a_second_leader_of_a_term_is_reported() {
     let mut node = Node::new(1, &[1, 2, 3]);
     node.force_leader();
