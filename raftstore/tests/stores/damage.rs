@@ -8,6 +8,7 @@ use proto::{
 use raftstore::{
     Config, Engines,
     ext::{
+        catch_up::LogReader,
         health::HealthReporter,
         recovery::{begin_new_log, check_new_log},
     },
@@ -20,7 +21,7 @@ use crate::{
     common::{Cluster, put},
     conf_change::{ADD, LEARN, REMOVE, change, must_change, region},
     one_region::swap,
-    split::split_at,
+    split::{header_of, on_disk, parts, split_at},
     transfer::transfer_to,
 };
 
@@ -235,8 +236,72 @@ fn a_replica_that_has_forgotten_entries_neither_votes_nor_stays() {
 }
 
 #[test]
-fn no_snapshot_replaces_the_only_copy_of_a_write() {
-    let config = Config { log_gc_ticks: 5, log_gc_threshold: 10, log_gc_count_limit: 30, ..Config::default() };
+fn the_parts_of_a_forgotten_split_do_not_vote() {
+    let (mut cluster, leader) = cluster();
+    let (set_back, late) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let engines = &cluster.store(set_back).engines;
+    let older = Engines { kv: engines.kv.copied(), raft: engines.raft.copied() };
+    let split = cluster.admin(cluster.header(leader), split_at(&["k5"]));
+    cluster.tick(3);
+    let (parents, children): (Vec<_>, Vec<_>) =
+        parts(&split).into_iter().partition(|it| it.id == cluster.regions[0].id);
+    let (parent, child) = (&parents[0], children[0].id);
+    cluster.isolated.insert(late);
+    let write = cluster.write(header_of(&children[0], leader), vec![put("k0", "only two have it")]);
+    cluster.tick(2);
+    write.given().unwrap();
+    cluster.isolated.clear();
+    cluster.lost = Box::new(move |it| it.region_id == child && it.from_peer.unwrap().store_id == leader);
+    cluster.crash(set_back, 100);
+    cluster.store(set_back).engines = older;
+    cluster.start(set_back);
+    cluster.tick(5);
+    assert_eq!(reported(&cluster, set_back), [parent.id]);
+    // A new leader restores the parent's log, and with it the split.
+    cluster.admin(header_of(parent, leader), transfer_to(header_of(parent, late).peer));
+    cluster.tick(200);
+    assert!(on_disk(&mut cluster, set_back).iter().any(|it| it.id == child));
+    assert_eq!(cluster.leader_of(child), None, "neither of them has the write");
+    assert!(reported(&cluster, set_back).contains(&child));
+}
+
+#[test]
+fn a_replica_that_the_disk_has_forgotten_is_reported_until_it_is_removed() {
+    let (mut cluster, leader) = cluster();
+    let store_id = cluster.add_store();
+    let engines = &cluster.store(store_id).engines;
+    let older = Engines { kv: engines.kv.copied(), raft: engines.raft.copied() };
+    let peer = Peer { id: 800, store_id, ..Default::default() };
+    must_change(&mut cluster, change(LEARN, peer));
+    cluster.tick(60);
+    cluster.crash(store_id, 100);
+    cluster.store(store_id).engines = older;
+    cluster.start(store_id);
+    cluster.tick(5);
+    assert_eq!(reported(&cluster, store_id), [cluster.regions[0].id]);
+    must_change(&mut cluster, change(REMOVE, peer));
+    let known = region(&mut cluster);
+    cluster.reports.known.lock().unwrap().insert(known.id, known);
+    cluster.tick(2 * cluster.config.max_leader_missing_ticks as usize);
+    assert_eq!((cluster.leader(), reported(&cluster, store_id)), (Some(leader), Vec::new()));
+}
+
+/// A deferred follower gets probes without entries, and the leader's log may be shorter or longer than its own.
+#[test]
+fn divergence_is_reported_whatever_the_length_of_the_new_log() {
+    for later_writes in [1, 20] {
+        let (mut cluster, intact) = with_the_only_copy_of_writes(Config::default());
+        let leader = cluster.elect(Some(intact));
+        let _reader = LogReader::attach(cluster.store(leader).parts.as_ref().unwrap());
+        (0..later_writes).for_each(|i| cluster.must_put(&format!("k{i}"), "v"));
+        cluster.isolated.clear();
+        cluster.tick(30);
+        assert_eq!(diverged(&mut cluster, intact), [cluster.regions[0].id], "after {later_writes} writes");
+    }
+}
+
+/// Returns an isolated store. The other two have returned to older copies, and elected a leader.
+fn with_the_only_copy_of_writes(config: Config) -> (Cluster, u64) {
     let mut cluster = Cluster::with_config(Layout::default(), config);
     let intact = cluster.elect(None);
     cluster.must_put("early", "v");
@@ -245,7 +310,7 @@ fn no_snapshot_replaces_the_only_copy_of_a_write() {
         let engines = &cluster.store(store).engines;
         (store, Engines { kv: engines.kv.copied(), raft: engines.raft.copied() })
     });
-    cluster.must_put("only", "v");
+    (0..8).for_each(|_| cluster.must_put("only", "v"));
     cluster.isolated.insert(intact);
     for (store, older) in copies {
         cluster.crash(store, 100);
@@ -253,6 +318,18 @@ fn no_snapshot_replaces_the_only_copy_of_a_write() {
         cluster.start(store);
     }
     cluster.elect(Some(intact));
+    (cluster, intact)
+}
+
+fn diverged(cluster: &mut Cluster, store: u64) -> Vec<u64> {
+    let router = &cluster.store(store).parts.as_ref().unwrap().router;
+    HealthReporter::new(store).replicas(router, &Default::default()).diverged
+}
+
+#[test]
+fn no_snapshot_replaces_the_only_copy_of_a_write() {
+    let config = Config { log_gc_ticks: 5, log_gc_threshold: 10, log_gc_count_limit: 30, ..Config::default() };
+    let (mut cluster, intact) = with_the_only_copy_of_writes(config);
     cluster.isolated.clear();
     cluster.tick(5);
     // After a restart, the leader has only a snapshot for it, which shows no conflict.
@@ -269,8 +346,7 @@ fn no_snapshot_replaces_the_only_copy_of_a_write() {
     assert!(store.engines.kv.get(Cf::Raw, b"only").unwrap().is_some());
     let router = &store.parts.as_ref().unwrap().router;
     assert!(router.metrics().snapshots_refused.get() > 0);
-    let report = HealthReporter::new(intact).replicas(router, &Default::default());
-    assert_eq!(report.diverged, [cluster.regions[0].id]);
+    assert_eq!(diverged(&mut cluster, intact), [cluster.regions[0].id]);
 }
 
 /// Starts a store that is down with a new log.

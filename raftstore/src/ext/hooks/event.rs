@@ -38,6 +38,7 @@ pub(crate) fn on_event<E: Engine>(peer: &mut Peer<E>, event: &RegionEvent, creat
         EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) => peer.clear_corruption(),
         EventKind::Changed(RegionChange { cause: ChangeCause::Split(_), .. }) => {
             peer.pass_losses_on(created);
+            peer.pass_lost_entries_on(event.index, created);
             peer.traffic.scan(peer.context.meta.ext.read_load.collect(event.region_id));
         }
         EventKind::SteppedDown => peer.ext.deferred_reads.clear(),

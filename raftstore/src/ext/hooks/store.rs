@@ -84,7 +84,10 @@ pub(crate) fn on_store_message<E: Engine>(
             store.ext.neighbours.hear(&message, store.ticks, router)
         }
         StoreMessage::Raft(message) => {
-            let Some(region_id) = replica_query::asked_for(&message) else { return Ok(ControlFlow::Continue(message)) };
+            let Some(region_id) = replica_query::asked_for(&message) else {
+                recovery::lost_state::create_forgotten_peer(&message, router, context)?;
+                return Ok(ControlFlow::Continue(message));
+            };
             return replica_query::respond(region_id, &message, context).map(ControlFlow::Break);
         }
         StoreMessage::RegionKnown(region) => recovery::on_lookup(store, Lookup::of(*region), router, context)?,

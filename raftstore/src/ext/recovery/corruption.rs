@@ -26,6 +26,17 @@ use crate::{
 pub(crate) const LOW_PRIORITY: i64 = -1;
 
 impl<E: Engine> Peer<E> {
+    /// Gives up the leadership, and asks the scheduler for a replacement.
+    pub(super) fn mark_corrupted(&mut self, reason: &str) {
+        error!(self.logger, "replica is corrupted; it avoids leadership until it is replaced"; "error" => reason);
+        self.ext.is_corrupted = true;
+        self.context.metrics.replicas_damaged.inc();
+        self.context.meta.lock().put_damaged(self.region.id);
+        self.node.set_priority(LOW_PRIORITY);
+        self.refuse_splits(&self.not_leader());
+        self.continue_drain();
+    }
+
     /// A snapshot has replaced all data.
     pub(in crate::ext) fn clear_corruption(&mut self) {
         if std::mem::take(&mut self.ext.is_corrupted) {
@@ -81,16 +92,9 @@ impl StoreMachine {
 
 /// A reader has found corrupted data of the peer `peer_id`; 0 stands for the current one.
 pub(crate) fn on_corruption<E: Engine>(peer: &mut Peer<E>, peer_id: u64, reason: &str) {
-    if peer.ext.is_corrupted || !peer.is_initialized() || (peer_id != 0 && peer_id != peer.peer.id) {
-        return;
+    if !peer.ext.is_corrupted && peer.is_initialized() && (peer_id == 0 || peer_id == peer.peer.id) {
+        peer.mark_corrupted(reason);
     }
-    error!(peer.logger, "replica is corrupted; it avoids leadership until it is replaced"; "error" => reason);
-    peer.ext.is_corrupted = true;
-    peer.context.metrics.replicas_damaged.inc();
-    peer.context.meta.lock().put_damaged(peer.region.id);
-    peer.node.set_priority(LOW_PRIORITY);
-    peer.refuse_splits(&peer.not_leader());
-    peer.continue_drain();
 }
 
 /// Reports the corruption that a background scan has found in a replica. Returns any other error.

@@ -8,13 +8,23 @@
 //! Owner: the peer. Invariant: both marks survive a restart, because the evidence may never come again. A mark names an
 //! index, and so ends without a write when the log passes it.
 
+use std::sync::Arc;
+
 use prost::Message as _;
-use proto::eraftpb::{Message, MessageType};
+use proto::{
+    eraftpb::{Message, MessageType},
+    raft_serverpb::{PeerState, RaftMessage, RegionLocalState},
+};
 use slog::error;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::on_corruption;
-use crate::{error::Result, keys, peer::Peer, records::read};
+use crate::{
+    batch::Router,
+    error::Result,
+    keys,
+    peer::{Peer, PeerContext},
+    records::{read, region_state},
+};
 
 /// The record of a region in the Raft engine. It is deleted with the log.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -46,6 +56,33 @@ pub(crate) fn with_marks<E: Engine>(mut peer: Peer<E>) -> Result<Peer<E>> {
     Ok(peer)
 }
 
+/// Creates an uninitialised peer for a replica of which the disk has no trace, although its leader counts on its
+/// entries. That leader would never send an initial message again. The heartbeat then marks the peer.
+pub(in crate::ext) fn create_forgotten_peer<E: Engine>(
+    message: &RaftMessage,
+    router: &Router<E>,
+    context: &Arc<PeerContext<E>>,
+) -> Result<()> {
+    let is_proof =
+        message.message.as_ref().is_some_and(|it| it.msg_type() == MessageType::MsgHeartbeat && it.commit > 0);
+    let Some(to) = message.to_peer.filter(|to| is_proof && to.store_id == context.store_id && to.id != 0) else {
+        return Ok(());
+    };
+    let is_of_predecessor = |record: RegionLocalState| {
+        record.state() == PeerState::Tombstone && record.removed_records.last().is_some_and(|old| old.id < to.id)
+    };
+    let (id, mut meta) = (message.region_id, context.meta.lock());
+    if !router.has_peer(id)
+        && meta.region(id).is_none()
+        && meta.uninitialized_count() < context.config.max_uninitialized_peers
+        && region_state(&context.engines.kv, id)?.is_none_or(is_of_predecessor)
+    {
+        router.register(Box::new(Peer::uninitialized(context.clone(), id, to)?));
+        meta.put_uninitialized(id, to.id);
+    }
+    Ok(())
+}
+
 impl<E: Engine> Peer<E> {
     /// Compares what the leader knows of this replica's log with the log.
     pub(in crate::ext) fn check_lost_entries(&mut self, message: &mut Message) {
@@ -66,6 +103,16 @@ impl<E: Engine> Peer<E> {
         self.ext.lost_state.marks.lost > self.node.raft.last_index()
     }
 
+    /// Marks the new regions of a split that this store has forgotten. Their replicas may have acknowledged any index,
+    /// so only a replacement ends the mark.
+    pub(in crate::ext) fn pass_lost_entries_on(&self, split_index: u64, parts: &mut [Box<Self>]) {
+        if split_index <= self.ext.lost_state.marks.lost {
+            for part in parts {
+                part.set_marks(Marks { lost: u64::MAX, ..part.ext.lost_state.marks });
+            }
+        }
+    }
+
     /// Lets the peer vote again, although it has lost entries.
     pub(super) fn accept_lost_entries(&mut self) {
         self.set_marks(Marks { lost: 0, ..self.ext.lost_state.marks });
@@ -73,9 +120,7 @@ impl<E: Engine> Peer<E> {
 
     pub(in crate::ext) fn report_lost_entries(&mut self) {
         if self.has_lost_entries() && !self.ext.is_corrupted {
-            let index = self.ext.lost_state.marks.lost;
-            let what = format!("index {index} was acknowledged, but the log lacks it: the disk has an older state");
-            on_corruption(self, 0, &what);
+            self.mark_corrupted("the log lacks acknowledged entries: the disk has an older state");
         }
     }
 
