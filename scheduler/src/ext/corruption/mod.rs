@@ -107,9 +107,7 @@ impl<E: Engine> Cluster<E> {
         region: &RegionInfo,
         step: &Step,
     ) -> std::result::Result<(), &'static str> {
-        let is_corrupted = |peer: &Peer| {
-            self.stores.get(peer.store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
-        };
+        let is_corrupted = |peer: &Peer| self.is_corrupted(region, peer.store_id);
         // After a majority loss, a corrupted replica may be all that is left.
         if !region.has_majority(|store_id| !self.is_removed(store_id)) {
             return Ok(());

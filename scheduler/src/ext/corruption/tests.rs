@@ -171,6 +171,33 @@ fn no_removal_makes_the_quorum_depend_on_a_removed_store() {
     assert!(error.contains("would need a removed store"), "{error}");
 }
 
+#[test]
+fn a_corrupted_replica_does_not_make_the_quorum_that_permits_a_forced_removal() {
+    let (mut cluster, _) = cluster();
+    let later = NOW + 60_000;
+    let mut remove = |damaged: &[u64]| {
+        for (store_id, damaged_regions_id) in [(2, damaged.to_vec()), (3, Vec::new())] {
+            cluster.store_heartbeat(StoreStats { store_id, damaged_regions_id, ..Default::default() }, later).unwrap();
+        }
+        cluster.remove_store(1, true, later)
+    };
+    let error = remove(&[1]).unwrap_err().to_string();
+    assert!(error.contains("region 1 would have no quorum") && error.contains("--accept-loss"), "{error}");
+    remove(&[]).unwrap();
+}
+
+#[test]
+fn a_replacement_ends_when_the_other_voters_can_no_longer_form_a_quorum() {
+    let (mut cluster, _) = cluster();
+    report(&mut cluster, 3, 100, &[1]);
+    assert_eq!(ordered(&mut cluster, 3), [Some(OperatorKind::ReplacePeer { store_id: 3 })]);
+    cluster.cancel_obsolete_operators(NOW);
+    assert!(cluster.operators.is_running(1));
+    cluster.tombstone_store(store(2)).unwrap();
+    cluster.cancel_obsolete_operators(NOW);
+    assert!(!cluster.operators.is_running(1));
+}
+
 /// The heartbeat of a store that stays stopped until region 1 has removed its replica.
 fn await_repair(cluster: &mut Cluster<MemEngine>, store_id: u64) {
     let stats = StoreStats { store_id, is_stopping: true, damaged_regions_id: vec![1], ..Default::default() };

@@ -81,10 +81,6 @@ impl<E: Engine> Cluster<E> {
         if self.is_repair_stalled(view, region) { Diagnosis::Stalled } else { Diagnosis::Repairing }
     }
 
-    pub(super) fn is_corrupted(&self, region: &RegionInfo, store_id: u64) -> bool {
-        self.stores.get(store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
-    }
-
     /// Whether the region has no leader that could execute a repair.
     pub(super) fn is_beyond_repair(&self, view: &View<'_>, region: &RegionInfo) -> bool {
         self.diagnose(view, region).is_some_and(|diagnosis| {
@@ -220,8 +216,16 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionNoLeader,
                 Critical,
                 "without a leader that commits writes: the affected keys are unavailable.",
-                "Check the logs and disks of their stores, and the network between them. To find the stores: \
-                 tinykv-ctl region list",
+                match regions.iter().any(|it| it.voters().any(|peer| self.is_corrupted(it, peer.store_id))) {
+                    true => {
+                        "Start every store that is down: it may have the only copy of recent writes, because a \
+                             corrupted replica that has lost entries does not vote."
+                    }
+                    false => {
+                        "Check the logs and disks of their stores, and the network between them. To find the \
+                              stores: tinykv-ctl region list"
+                    }
+                },
             ),
             Diagnosis::Observed(Symptom::Closed) => problem(
                 Kind::RegionClosed,

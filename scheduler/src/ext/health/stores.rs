@@ -246,7 +246,7 @@ impl<E: Engine> Cluster<E> {
             false => (
                 Notice,
                 "is replacing",
-                "Check the store's disk: a disk that has corrupted data is likely to do so again.",
+                "Read the cause in the store's log. A disk that has corrupted data is likely to do so again.",
             ),
         };
         let replicas = counted(corrupted.len(), "corrupted replica");

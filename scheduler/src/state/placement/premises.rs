@@ -56,7 +56,8 @@ impl<E: Engine> Cluster<E> {
 
     /// Whether cancelling leaves nothing behind but a learner that repair removes.
     fn can_abandon(&self, region: &RegionInfo, operator: &Operator) -> bool {
-        let new_peer = region.meta.peers.iter().find(|peer| Some(peer.store_id) == operator.kind.added_store());
+        let is_new = |peer: &&Peer| Some(peer.store_id) == operator.kind.added_store() && peer.id != operator.old_peer;
+        let new_peer = region.meta.peers.iter().find(is_new);
         new_peer.is_none_or(|peer| peer.role() == PeerRole::Learner && self.schedule.repair)
     }
 
@@ -103,7 +104,13 @@ fn is_repair_wanted(view: &View<'_>, region: &RegionInfo, operator: &Operator) -
     match operator.kind {
         // The replacement of a corrupted replica has no switch. A restart loses the evidence, but repairs nothing.
         OperatorKind::MovePeer { from, .. } if is_corrupted(from) || operator.why.ends_with(IS_CORRUPTED) => true,
-        OperatorKind::ReplacePeer { .. } | OperatorKind::TransferLeader { .. } | OperatorKind::Split => true,
+        // Its first step removes the old peer, after which the other voters must form a quorum.
+        OperatorKind::ReplacePeer { .. } => {
+            let others = || region.voters().filter(|peer| peer.id != operator.old_peer);
+            let remaining = others().filter(|peer| view.health(peer.store_id) < Health::Down).count();
+            others().count() == region.voters().count() || 2 * remaining > others().count()
+        }
+        OperatorKind::TransferLeader { .. } | OperatorKind::Split => true,
         _ if !view.schedule.repair => false,
         OperatorKind::AddPeer { .. } => view.lacks_replica(region),
         OperatorKind::RemovePeer { store_id } => {
