@@ -129,8 +129,13 @@ where
     stopping.closed().await;
 }
 
-async fn serve_connection<C, S>(connection: C, service: S, http2: Http2, first: FirstRequest, mut stopped: watch::Receiver<()>)
-where
+async fn serve_connection<C, S>(
+    connection: C,
+    service: S,
+    http2: Http2,
+    first: FirstRequest,
+    mut stopped: watch::Receiver<()>,
+) where
     C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible> + Send + 'static,
     S::Future: Send + 'static,
