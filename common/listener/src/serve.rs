@@ -83,14 +83,14 @@ impl Http2 {
 
 /// An extension of a connection's first request, through which the service can choose the connection's runtime.
 #[derive(Clone, Debug)]
-pub struct FirstRequest(mpsc::UnboundedSender<Handle>);
+pub struct FirstRequest(mpsc::Sender<Handle>);
 
 impl FirstRequest {
     /// Lets `runtime` run the connection and its later requests. The listener's runtime still polls the socket and the
     /// timers, so it must end last.
     pub fn move_connection_to(self, runtime: &Handle) {
         // The connection may have closed.
-        drop(self.0.send(runtime.clone()));
+        drop(self.0.try_send(runtime.clone()));
     }
 }
 
@@ -112,7 +112,7 @@ where
                 connection = connections.next() => connection,
             };
             let Some(connection) = connection else { break };
-            let (first, mut moves) = mpsc::unbounded_channel();
+            let (first, mut moves) = mpsc::channel(1);
             let mut serving =
                 Box::pin(serve_connection(connection, service.clone(), http2, FirstRequest(first), stopped.clone()));
             tokio::spawn(async move {
