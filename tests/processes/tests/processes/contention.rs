@@ -7,6 +7,7 @@ use futures_util::future::{join, join_all};
 use test_cluster::Cluster;
 use test_cluster::clients::{begin, begin_pessimistic, optimistic, pessimistic};
 use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
 use tikv_client::{Timestamp, TimestampExt, Transaction, TransactionClient, TransactionOptions};
 use tokio::time::timeout;
 
@@ -31,8 +32,11 @@ async fn at_several_stores() {
 async fn two_regions_at_two_stores(cluster: &Cluster) {
     run(cluster, &["region", "split", "--txn", "m"]);
     let [first, second] = [b"a", b"z"].map(|name| storage::codec::encode_bytes(name));
-    let (first, second) = (cluster.locate(&first).await, cluster.locate(&second).await);
-    assert_ne!(first.region.id, second.region.id);
+    let (first, second) = wait_until("the scheduler to learn of the split", BOUND, || async {
+        let parts = (cluster.locate(&first).await, cluster.locate(&second).await);
+        if parts.0.region.id == parts.1.region.id { Err("both keys are in one region".to_owned()) } else { Ok(parts) }
+    })
+    .await;
     if first.leader.store_id == second.leader.store_id {
         let other =
             second.region.peers.iter().find(|peer| peer.store_id != first.leader.store_id).expect("three peers");
