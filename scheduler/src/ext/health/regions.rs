@@ -219,11 +219,11 @@ impl<E: Engine> Cluster<E> {
                 match regions.iter().any(|it| it.voters().any(|peer| self.is_corrupted(it, peer.store_id))) {
                     true => {
                         "Start every store that is down: it may have the only copy of recent writes, because a \
-                             corrupted replica that has lost entries does not vote."
+                         corrupted replica that has lost entries does not vote."
                     }
                     false => {
                         "Check the logs and disks of their stores, and the network between them. To find the \
-                              stores: tinykv-ctl region list"
+                         stores: tinykv-ctl region list"
                     }
                 },
             ),
