@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::metapb::{Peer, PeerRole, Store};
+use proto::metapb::{PeerRole, Store};
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
@@ -262,8 +262,7 @@ impl<E: Engine> Cluster<E> {
 
 /// Whether the operator has added its learner, and waits for it to catch up or respond.
 fn awaits_target(operator: &Operator, region: &RegionInfo) -> bool {
-    let is_new = |peer: &&Peer| Some(peer.store_id) == operator.kind.added_store() && peer.id != operator.old_peer;
-    region.meta.peers.iter().find(is_new).is_some_and(|peer| peer.role() == PeerRole::Learner)
+    operator.added_peer(region).is_some_and(|peer| peer.role() == PeerRole::Learner)
         && !matches!(operator.next_step(region), Step::Transfer(_) | Step::Done)
 }
 

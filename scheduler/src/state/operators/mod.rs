@@ -229,6 +229,11 @@ impl Operator {
         end.saturating_sub(self.begun_ms)
     }
 
+    /// The peer that this operator has added to the region, if any.
+    pub(crate) fn added_peer<'a>(&self, region: &'a RegionInfo) -> Option<&'a Peer> {
+        region.meta.peers.iter().find(|peer| Some(peer.store_id) == self.kind.added_store() && peer.id != self.old_peer)
+    }
+
     /// The next step for the region's leader.
     pub fn next_step(&self, region: &RegionInfo) -> Step {
         if is_joint(region) {

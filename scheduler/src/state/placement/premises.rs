@@ -56,9 +56,7 @@ impl<E: Engine> Cluster<E> {
 
     /// Whether cancelling leaves nothing behind but a learner that repair removes.
     fn can_abandon(&self, region: &RegionInfo, operator: &Operator) -> bool {
-        let is_new = |peer: &&Peer| Some(peer.store_id) == operator.kind.added_store() && peer.id != operator.old_peer;
-        let new_peer = region.meta.peers.iter().find(is_new);
-        new_peer.is_none_or(|peer| peer.role() == PeerRole::Learner && self.schedule.repair)
+        operator.added_peer(region).is_none_or(|peer| peer.role() == PeerRole::Learner && self.schedule.repair)
     }
 
     /// Whether repair must wait before it removes a voter from a store that seems well. Another voter's store may have
