@@ -66,6 +66,10 @@ pub(crate) fn is_reporting<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> bo
     cluster.stores().get_live(store_id).is_ok_and(|store| !store.is_disconnected())
 }
 
+pub(crate) fn may_be_outdated<E: Engine>(_: &Cluster<E>, _: &RegionInfo, _: u64) -> bool {
+    false
+}
+
 pub(crate) fn missing_bytes<E: Engine>(_: &Cluster<E>, _: u64) -> Option<u64> {
     None
 }

@@ -62,6 +62,9 @@ pub struct ReplicaReport {
     /// The regions in which its replica has committed entries that the leader lacks.
     #[prost(uint64, repeated, tag = "9")]
     pub diverged: ::prost::alloc::vec::Vec<u64>,
+    /// The regions in which its replica lacks entries that it has acknowledged.
+    #[prost(uint64, repeated, tag = "10")]
+    pub outdated: ::prost::alloc::vec::Vec<u64>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -20,6 +20,8 @@ pub(super) struct Findings {
     pub(super) rejected: BTreeMap<u64, RejectedChange>,
     /// The regions whose replica here has committed entries that its leader lacks.
     pub(super) diverged: BTreeSet<u64>,
+    /// The regions whose replica here lacks entries that it has acknowledged.
+    pub(super) outdated: BTreeSet<u64>,
     /// The store has begun to shut down. That is never taken back.
     pub(super) is_stopping: bool,
 }
@@ -40,6 +42,11 @@ impl<E: Engine> Peer<E> {
         if self.has_diverged() || self.node.raft.conflicts_with_leader() {
             self.context.meta.ext.findings.lock().diverged.insert(self.region.id);
         }
+    }
+
+    /// Tells the scheduler that this replica's vote could lose acknowledged writes.
+    pub(in crate::ext) fn report_outdated(&self) {
+        self.context.meta.ext.findings.lock().outdated.insert(self.region.id);
     }
 }
 

@@ -88,6 +88,7 @@ impl HealthReporter {
         report.is_stopping = findings.is_stopping;
         report.rejected.extend(std::mem::take(&mut findings.rejected).into_values());
         report.diverged.extend(std::mem::take(&mut findings.diverged));
+        report.outdated.extend(std::mem::take(&mut findings.outdated));
         drop(findings);
         let (unheard, published) = (router.unheard_stores(), router.meta().ext.current_voters.lock());
         for region_id in &health.serving_regions {

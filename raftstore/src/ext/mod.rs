@@ -15,7 +15,7 @@
 //! | `early_compaction` | Compacts a busy log before the Raft engine flushes its entries |
 //! | [`exact_split`] | Splits between raw keys that no encoding separates |
 //! | [`expiry`] | Deletes expired raw keys through the log |
-//! | `findings` | Collects rejected conf changes, diverged replicas and a shutdown for the health report |
+//! | `findings` | Collects rejected conf changes, outdated or diverged replicas and a shutdown for the health report |
 //! | [`flashback`] | Rejects other requests during a flashback |
 //! | [`health`] | Reports which regions serve |
 //! | `hibernate` | Stops the ticks and heartbeats of idle regions |

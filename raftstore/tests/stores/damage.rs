@@ -220,8 +220,10 @@ fn a_replica_that_has_forgotten_entries_neither_votes_nor_stays() {
     assert_eq!(cluster.leader(), None, "neither of them may be elected");
     cluster.crash(set_back, 0);
     cluster.start(set_back);
+    assert_eq!(findings(&mut cluster, set_back).outdated, [cluster.regions[0].id], "before the first tick");
     cluster.tick(200);
     assert_eq!(cluster.leader(), None, "a restart changes nothing");
+    assert_eq!(findings(&mut cluster, set_back).outdated, [cluster.regions[0].id]);
     assert_eq!(reported(&cluster, set_back), [cluster.regions[0].id]);
     cluster.isolated.clear();
     cluster.elect(None);
@@ -296,7 +298,7 @@ fn divergence_is_reported_whatever_the_length_of_the_new_log() {
         (0..later_writes).for_each(|i| cluster.must_put(&format!("k{i}"), "v"));
         cluster.isolated.clear();
         cluster.tick(30);
-        assert_eq!(diverged(&mut cluster, intact), [cluster.regions[0].id], "after {later_writes} writes");
+        assert_eq!(findings(&mut cluster, intact).diverged, [cluster.regions[0].id], "after {later_writes} writes");
     }
 }
 
@@ -321,9 +323,9 @@ fn with_the_only_copy_of_writes(config: Config) -> (Cluster, u64) {
     (cluster, intact)
 }
 
-fn diverged(cluster: &mut Cluster, store: u64) -> Vec<u64> {
+fn findings(cluster: &mut Cluster, store: u64) -> proto::healthpb::ReplicaReport {
     let router = &cluster.store(store).parts.as_ref().unwrap().router;
-    HealthReporter::new(store).replicas(router, &Default::default()).diverged
+    HealthReporter::new(store).replicas(router, &Default::default())
 }
 
 #[test]
@@ -346,7 +348,7 @@ fn no_snapshot_replaces_the_only_copy_of_a_write() {
     assert!(store.engines.kv.get(Cf::Raw, b"only").unwrap().is_some());
     let router = &store.parts.as_ref().unwrap().router;
     assert!(router.metrics().snapshots_refused.get() > 0);
-    assert_eq!(diverged(&mut cluster, intact), [cluster.regions[0].id]);
+    assert_eq!(findings(&mut cluster, intact).diverged, [cluster.regions[0].id]);
 }
 
 /// Starts a store that is down with a new log.

@@ -101,6 +101,11 @@ pub(crate) fn is_reporting<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> bo
     cluster.is_reporting(store_id)
 }
 
+/// Whether a replica may lack entries that it has acknowledged.
+pub(crate) fn may_be_outdated<E: Engine>(cluster: &Cluster<E>, region: &RegionInfo, store_id: u64) -> bool {
+    cluster.may_be_outdated(region, store_id)
+}
+
 /// The bytes that a store must free before it takes writes again, if its health report says so.
 pub(crate) fn missing_bytes<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> Option<u64> {
     let report = cluster.replica_report(store_id)?;

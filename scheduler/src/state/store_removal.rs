@@ -37,10 +37,10 @@ impl<E: Engine> Cluster<E> {
         }
         if let Some(region_id) = self.region_that_needs(store_id) {
             return Err(Error::invalid(format!(
-                "region {region_id} would have no quorum without store {store_id}, because its other replicas are \
-                 corrupted, or their stores are disconnected or removed: first start those stores or this one, and \
-                 replace the peers on removed stores (tinykv-ctl region move-peer). If the stores are permanently \
-                 lost, add --accept-loss"
+                "region {region_id} would have no quorum without store {store_id}, because its other stores are \
+                 disconnected or removed, or have lost entries: first start those stores or this one, and replace \
+                 the peers on removed stores (tinykv-ctl region move-peer). If the stores are permanently lost, add \
+                 --accept-loss"
             )));
         }
         self.tombstone_store(store.meta)
@@ -175,20 +175,15 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
-    /// Whether a store reports its replica of the region as corrupted.
-    pub(crate) fn is_corrupted(&self, region: &RegionInfo, store_id: u64) -> bool {
-        self.stores.get(store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
-    }
-
-    /// A region that would have no quorum of connected, intact voters without this store. A corrupted replica may have
-    /// lost acknowledged entries, and would vote again after the removal.
+    /// A region that would have no quorum of connected voters without this store. A replica that has lost acknowledged
+    /// entries does not count, because it would vote again after the removal.
     fn region_that_needs(&self, store_id: u64) -> Option<u64> {
-        let is_connected = |store_id| hooks::is_reporting(self, store_id);
+        let counts = |region: &RegionInfo, other| {
+            other != store_id && hooks::is_reporting(self, other) && !hooks::may_be_outdated(self, region, other)
+        };
         let is_lost = |region: &&RegionInfo| {
             let has_vote = region.voters().any(|peer| peer.store_id == store_id);
-            has_vote
-                && !region
-                    .has_majority(|other| other != store_id && is_connected(other) && !self.is_corrupted(region, other))
+            has_vote && !region.has_majority(|other| counts(region, other))
         };
         self.regions.all_on_store(store_id).find(is_lost).map(RegionInfo::id)
     }

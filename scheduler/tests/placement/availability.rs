@@ -1,7 +1,7 @@
 //! The health model names the regions that do not serve, and only those.
 
 use proto::featurepb::StoreReport;
-use proto::healthpb::{DiskCondition, StoreHealth};
+use proto::healthpb::{DiskCondition, ReplicaReport, StoreHealth};
 use proto::pdpb::Member;
 use scheduler::ext::health::{Kind, Observations, Severity, Subject};
 
@@ -50,6 +50,18 @@ fn a_region_that_no_store_confirms_is_named_despite_its_heartbeats() {
     assert_eq!(park.cluster.problems_within(1).len(), 1, "also beyond the inspected regions");
     park.cluster.report_health(serving(&[1, 2, 3])).unwrap();
     assert_eq!(park.cluster.problems(), []);
+}
+
+#[test]
+fn a_region_without_a_leader_needs_its_stopped_stores_if_a_replica_has_lost_entries() {
+    let mut park = cluster();
+    run(&mut park, 11, &serving(&[1, 3]));
+    let remedy = |park: &Park| park.cluster.problems().remove(0).remedy;
+    assert!(remedy(&park).starts_with("Check the logs"), "{}", remedy(&park));
+    let mut report = ReplicaReport::default();
+    (report.store_id, report.outdated) = (2, vec![2]);
+    park.cluster.report_replicas(report).unwrap();
+    assert!(remedy(&park).starts_with("Start every store that is down"), "{}", remedy(&park));
 }
 
 #[test]

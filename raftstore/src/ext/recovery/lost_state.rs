@@ -53,6 +53,10 @@ pub(crate) fn with_marks<E: Engine>(mut peer: Peer<E>) -> Result<Peer<E>> {
     let peer_id = peer.peer.id;
     peer.ext.lost_state.marks =
         stored.filter(|it| it.peer_id == peer_id).unwrap_or(Marks { peer_id, ..Marks::default() });
+    // The store's first report may precede the first tick.
+    if peer.has_lost_entries() {
+        peer.report_outdated();
+    }
     Ok(peer)
 }
 
@@ -119,7 +123,11 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(in crate::ext) fn report_lost_entries(&mut self) {
-        if self.has_lost_entries() && !self.ext.is_corrupted {
+        if !self.has_lost_entries() {
+            return;
+        }
+        self.report_outdated();
+        if !self.ext.is_corrupted {
             self.mark_corrupted("the log lacks acknowledged entries: the disk has an older state");
         }
     }

@@ -146,16 +146,18 @@ impl<E: Engine> Cluster<E> {
         Ok(())
     }
 
+    /// Whether a store reports its replica of the region as corrupted.
+    pub(crate) fn is_corrupted(&self, region: &RegionInfo, store_id: u64) -> bool {
+        self.stores.get(store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
+    }
+
     /// Whether most voters other than `old` are healthy.
     fn has_healthy_quorum_without(&self, region: &RegionInfo, old: &Peer, now_ms: u64) -> bool {
         let others = || region.meta.peers.iter().filter(|peer| peer.id != old.id && peer.role() == PeerRole::Voter);
         let is_healthy = |peer: &&Peer| {
             let lags = region.pending_peers.iter().any(|pending| pending.id == peer.id);
-            let store = self.stores.get(peer.store_id);
-            !lags
-                && store.is_ok_and(|store| {
-                    store.has_recent_heartbeat(now_ms) && !store.corrupted_regions().contains(&region.id())
-                })
+            let runs = self.stores.get(peer.store_id).is_ok_and(|store| store.has_recent_heartbeat(now_ms));
+            !lags && runs && !self.is_corrupted(region, peer.store_id)
         };
         2 * others().filter(is_healthy).count() > others().count()
     }

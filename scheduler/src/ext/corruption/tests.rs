@@ -1,5 +1,7 @@
 //! Damaged replicas are replaced, if the others can do without them.
 
+use proto::featurepb::StoreReport;
+use proto::healthpb::ReplicaReport;
 use proto::pdpb::StoreStats;
 use storage::MemEngine;
 
@@ -172,18 +174,25 @@ fn no_removal_makes_the_quorum_depend_on_a_removed_store() {
 }
 
 #[test]
-fn a_corrupted_replica_does_not_make_the_quorum_that_permits_a_forced_removal() {
+fn only_a_replica_with_all_its_entries_permits_a_forced_removal() {
     let (mut cluster, _) = cluster();
     let later = NOW + 60_000;
-    let mut remove = |damaged: &[u64]| {
-        for (store_id, damaged_regions_id) in [(2, damaged.to_vec()), (3, Vec::new())] {
-            cluster.store_heartbeat(StoreStats { store_id, damaged_regions_id, ..Default::default() }, later).unwrap();
-        }
-        cluster.remove_store(1, true, later)
+    for (store_id, damaged_regions_id) in [(2, vec![1]), (3, Vec::new())] {
+        cluster.report_store(StoreReport { store_id, format: proto::format::CURRENT, ..Default::default() }).unwrap();
+        cluster.store_heartbeat(StoreStats { store_id, damaged_regions_id, ..Default::default() }, later).unwrap();
+    }
+    let mut remove_after = |store_id, outdated: &[u64]| {
+        let mut report = ReplicaReport::default();
+        (report.store_id, report.outdated) = (store_id, outdated.to_vec());
+        cluster.report_replicas(report).unwrap();
+        cluster.remove_store(1, true, later).map_err(|error| error.to_string())
     };
-    let error = remove(&[1]).unwrap_err().to_string();
+    assert!(remove_after(3, &[]).is_err(), "store 2 has not said why it is corrupted");
+    let error = remove_after(2, &[1]).unwrap_err();
     assert!(error.contains("region 1 would have no quorum") && error.contains("--accept-loss"), "{error}");
-    remove(&[]).unwrap();
+    assert!(remove_after(2, &[]).is_err(), "one report may fall between two ticks");
+    assert!(remove_after(2, &[]).is_err());
+    assert_eq!(remove_after(2, &[]), Ok(2), "a corrupted SST file leaves the log intact");
 }
 
 #[test]

@@ -216,10 +216,10 @@ impl<E: Engine> Cluster<E> {
                 Kind::RegionNoLeader,
                 Critical,
                 "without a leader that commits writes: the affected keys are unavailable.",
-                match regions.iter().any(|it| it.voters().any(|peer| self.is_corrupted(it, peer.store_id))) {
+                match regions.iter().any(|it| it.voters().any(|peer| self.is_outdated(it, peer.store_id))) {
                     true => {
                         "Start every store that is down: it may have the only copy of recent writes, because a \
-                         corrupted replica that has lost entries does not vote."
+                         replica that has lost entries does not vote."
                     }
                     false => {
                         "Check the logs and disks of their stores, and the network between them. To find the \

@@ -105,6 +105,17 @@ impl<E: Engine> Cluster<E> {
         self.ext.monitor.replicas.of(store_id).flat_map(|received| &received.report.diverged).copied().collect()
     }
 
+    /// Whether a store's recent reports say that its replica lacks entries that it has acknowledged.
+    pub(super) fn is_outdated(&self, region: &RegionInfo, store_id: u64) -> bool {
+        self.ext.monitor.replicas.of(store_id).any(|received| received.report.outdated.contains(&region.id()))
+    }
+
+    /// Whether a replica is outdated, or its store has not yet said whether it is.
+    pub(crate) fn may_be_outdated(&self, region: &RegionInfo, store_id: u64) -> bool {
+        self.is_outdated(region, store_id)
+            || (self.sends_replica_reports(store_id) && self.replica_report(store_id).is_none())
+    }
+
     /// The mark of the latest report.
     pub fn report_mark(&self) -> ReportMark {
         self.ext.monitor.replicas.latest
