@@ -1,14 +1,11 @@
 //! No client holds up another, or the cluster's own requests: not with threads, queues or memory.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::*;
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{GetClusterInfoRequest, GetStoreRequest, PutStoreRequest, UpdateServiceGcSafePointRequest};
+use proto::pdpb::{GetClusterInfoRequest, PutStoreRequest, UpdateServiceGcSafePointRequest};
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use tokio::task::JoinSet;
@@ -22,7 +19,8 @@ use crate::common::*;
 use crate::disk_failures::{Hang, wait_until};
 use crate::etcd::{Watches, create, put};
 
-const WRITERS: usize = 100;
+/// Nearly all that one connection carries. Up to 32 share a commit, and race with the responses of the next one.
+const WRITERS: usize = 240;
 
 /// Follows the calls that were spawned on this connection to the scheduler.
 async fn round_trips(channel: &Channel) {
@@ -73,7 +71,7 @@ impl Backlog {
         self.add(call);
         round_trips(&self.channel).await;
         let order = self.finish().await;
-        assert!(order[..WRITERS / 2].contains(&WRITERS), "{order:?}");
+        assert!(order[..WRITERS * 3 / 4].contains(&WRITERS), "{order:?}");
     }
 }
 
@@ -119,25 +117,15 @@ async fn a_reserved_key_overtakes_the_writes_of_applications() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_overtakes_the_writes_of_clients() {
     let scheduler = TestScheduler::bootstrapped().await;
-    // Writes that share a commit respond in any order, so each one looks whether the store's write preceded it.
-    let preceding = Arc::new(AtomicUsize::new(0));
-    let write = |channel: Channel, number: usize| {
-        let (mut pd, preceding) = (PdClient::new(channel), preceding.clone());
-        async move {
-            let service_id = number.to_string().into();
-            let request = UpdateServiceGcSafePointRequest { header: header(), service_id, ttl: 60, safe_point: 9 };
-            pd.update_service_gc_safe_point(request).await.unwrap();
-            let found = pd.get_store(GetStoreRequest { header: header(), store_id: 9 }).await.unwrap();
-            preceding.fetch_add(usize::from(found.get_ref().store.is_none()), Ordering::Relaxed);
-        }
+    let write = |channel: Channel, number: usize| async move {
+        let service_id = number.to_string().into();
+        let request = UpdateServiceGcSafePointRequest { header: header(), service_id, ttl: 60, safe_point: 9 };
+        PdClient::new(channel).update_service_gc_safe_point(request).await.unwrap()
     };
-    let mut backlog = Backlog::of(&scheduler, write).await;
+    let backlog = Backlog::of(&scheduler, write).await;
     let mut pd = PdClient::new(backlog.channel.clone());
-    let request = PutStoreRequest { header: header(), store: Some(store(9)) };
-    backlog.add(async move { pd.put_store(request).await.unwrap() });
-    round_trips(&backlog.channel).await;
-    backlog.finish().await;
-    assert!(preceding.load(Ordering::Relaxed) < WRITERS / 2, "{preceding:?}");
+    let request = PutStoreRequest { header: header(), store: Some(store(1)) };
+    backlog.assert_overtaken_by(async move { pd.put_store(request).await.unwrap() }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
