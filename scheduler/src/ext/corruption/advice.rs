@@ -16,11 +16,13 @@ pub(crate) const NO_INTACT_QUORUM: &str = "Keep the corrupted stores, which may 
     readable replica, which may lack recent writes. If no replica is readable, restore a backup.";
 
 impl<E: Engine> Cluster<E> {
-    /// Whether a region has corrupted replicas, and the others on the remaining stores form no quorum.
+    /// Whether a region has corrupted replicas, and the others on the remaining stores form no quorum. If an intact
+    /// leader still commits, the corrupted replicas have their logs, and a new store replaces them without loss.
     pub(crate) fn lacks_intact_quorum(&self, region: &RegionInfo) -> bool {
         let is_corrupted = |id| self.stores.get_live(id).is_ok_and(|it| it.corrupted_regions().contains(&region.id()));
         region.meta.peers.iter().any(|peer| is_corrupted(peer.store_id))
             && !region.has_majority(|id| !is_corrupted(id) && !self.is_removed(id))
+            && self.confirmation(region).is_none_or(|report| is_corrupted(report.store_id))
     }
 
     /// The only problem of a store that waits for its repair, or whose corrupted replicas cannot be replaced.

@@ -254,3 +254,21 @@ fn stores_that_await_their_repair_are_not_reported_as_silent() {
     let kinds = Vec::from_iter(cluster.problems().iter().map(|problem| problem.kind.name()));
     assert!(kinds.contains(&"region-corrupted") && !kinds.iter().any(|kind| kind.starts_with("store")), "{kinds:?}");
 }
+
+#[test]
+fn a_region_that_an_intact_leader_serves_needs_a_store_and_no_consent_to_a_loss() {
+    let (mut cluster, _) = cluster();
+    report(&mut cluster, 2, 100, &[1]);
+    cluster.tombstone_store(store(3)).unwrap();
+    let mut remedies_if_served_by = |store_id| {
+        for id in [1, 2] {
+            let serving_regions = if id == store_id { vec![1] } else { Vec::new() };
+            let report = proto::healthpb::StoreHealth { store_id: id, serving_regions, ..Default::default() };
+            cluster.report_health(report).unwrap();
+        }
+        String::from_iter(cluster.problems().into_iter().map(|problem| problem.remedy))
+    };
+    assert!(remedies_if_served_by(2).contains("ACCEPT_LOSS"));
+    let remedies = remedies_if_served_by(1);
+    assert!(remedies.contains("add a store") && !remedies.contains("ACCEPT_LOSS"), "{remedies}");
+}

@@ -190,7 +190,7 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// The recent report that confirms a region as serving.
-    fn confirmation(&self, region: &RegionInfo) -> Option<&StoreHealth> {
+    pub(crate) fn confirmation(&self, region: &RegionInfo) -> Option<&StoreHealth> {
         let mut reports = region.meta.peers.iter().filter_map(|peer| self.store_health(peer.store_id));
         reports.find(|it| it.disk() != DiskCondition::Hung && it.serving_regions.binary_search(&region.id()).is_ok())
     }
