@@ -16,6 +16,7 @@ mod connections;
 mod files;
 mod keepalive;
 mod messages;
+mod read_ahead;
 mod serve;
 #[cfg(test)]
 mod tests;

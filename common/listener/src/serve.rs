@@ -39,11 +39,23 @@ use tonic::codegen::{Service, http};
 use tonic::transport::server::Connected;
 
 use crate::keepalive::Watched;
+use crate::read_ahead::{Bodies, InRounds};
 
 /// Rounds of a connection before others get their turn.
 const ROUNDS: usize = 16;
 /// hyper's pings must have a timeout, but [`Watched`] decides when a client is dead.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The calls that a client may cancel before the server sees them, as when they time out while it is paused. They are
+/// handed over in the same poll, so only the connections that are being polled hold any.
+const MAX_UNSEEN_RESETS: usize = 4096;
+/// The streams that the server resets for a client's error in a connection's life. A late frame of a rejected request
+/// counts as one.
+const MAX_ERROR_RESETS: usize = 8192;
+/// The size of a request's headers, a frame, and a stream's unsent response data.
+const MAX_HEADER_BYTES: u32 = 16 << 10;
+const MAX_FRAME_BYTES: u32 = 16 << 10;
+const MAX_UNSENT_BYTES: usize = 400 << 10;
 
 /// How HTTP/2 is spoken.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +87,11 @@ impl Http2 {
             .initial_stream_window_size(self.stream_window)
             .initial_connection_window_size(self.connection_window)
             .max_concurrent_streams(self.concurrent_streams)
+            .max_pending_accept_reset_streams(MAX_UNSEEN_RESETS)
+            .max_local_error_reset_streams(MAX_ERROR_RESETS)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .max_frame_size(MAX_FRAME_BYTES)
+            .max_send_buf_size(MAX_UNSENT_BYTES)
             .keep_alive_interval(self.ping_interval)
             .keep_alive_timeout(NEVER);
         if self.takes_http1 { builder } else { builder.http2_only() }
@@ -142,9 +159,14 @@ async fn serve_connection<C, S>(
 {
     let info = connection.connect_info();
     let connection = Watched::new(connection, http2.ping_interval.saturating_add(http2.ping_timeout));
+    let bodies = Bodies::default();
+    let connection = InRounds::new(connection, bodies.clone());
     let (service, first) = (RefCell::new(service), Cell::new(Some(first)));
     let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
-        let mut request = request.map(Body::new);
+        let mut request = match request.version() {
+            http::Version::HTTP_2 => request.map(|body| Body::new(bodies.add(body))),
+            _ => request.map(Body::new),
+        };
         request.extensions_mut().insert(info.clone());
         if let Some(first) = first.take() {
             request.extensions_mut().insert(first);
@@ -330,6 +352,16 @@ mod tests {
     #[derive(Clone)]
     struct Paths(Arc<Notify>);
 
+    const HTTP2: Http2 = Http2 {
+        stream_window: None,
+        connection_window: None,
+        concurrent_streams: None,
+        ping_interval: Duration::from_secs(10),
+        ping_timeout: Duration::from_secs(10),
+        requests_may_block: false,
+        takes_http1: true,
+    };
+
     static OTHER: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
     impl Service<http::Request<Body>> for Paths {
@@ -346,6 +378,12 @@ mod tests {
             Box::pin(async move {
                 match request.uri().path() {
                     "/later" => bell.notified().await,
+                    "/upload" => {
+                        bell.notified().await;
+                        let upload = http_body_util::BodyExt::collect(request.into_body()).await.unwrap().to_bytes();
+                        assert_eq!(upload, messages().flatten().collect::<Vec<u8>>());
+                    }
+                    "/resume" => bell.notify_one(),
                     "/never" => panic!("on purpose"),
                     "/move" => first.unwrap().move_connection_to(OTHER.handle()),
                     "/moved" => assert!(first.is_none() && Handle::current().id() == OTHER.handle().id()),
@@ -354,6 +392,70 @@ mod tests {
                 Ok(http::Response::new(Body::empty()))
             })
         }
+    }
+
+    /// Small messages, and a few large ones among them.
+    fn messages() -> impl Iterator<Item = Vec<u8>> {
+        (0..15_000).map(|number| vec![number as u8; if number % 5_000 == 1 { 300 } else { 50 }])
+    }
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+    }
+
+    /// The headers of `POST http://test/PATH`.
+    fn headers(stream: u32, flags: u8, path: &str) -> Vec<u8> {
+        frame(1, flags, stream, &[b"\x83\x86\x01\x04test\x04", &[path.len() as u8][..], path.as_bytes()].concat())
+    }
+
+    /// Lets a server find `burst` in its socket, as after a pause, and then a call that resumes the waiting ones.
+    /// Returns whether it responds on `stream`, and does not close the connection.
+    async fn responds_after(burst: Vec<u8>, stream: u32) -> bool {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let (mut ours, theirs) = tokio::io::duplex(8 << 20);
+        let start = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(4, 0, 0, &[]), frame(4, 1, 0, &[])];
+        ours.write_all(&[start.concat(), burst, headers(99_999, 5, "/resume")].concat()).await.unwrap();
+        let connections =
+            futures_util::stream::iter([Wire(theirs, Arc::default())]).chain(futures_util::stream::pending());
+        tokio::spawn(serve(connections, Paths(Arc::default()), HTTP2, std::future::pending()));
+        loop {
+            let mut head = [0; 9];
+            ours.read_exact(&mut head).await.unwrap();
+            ours.read_exact(&mut vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize]).await.unwrap();
+            match (head[3], head[5..] == stream.to_be_bytes()) {
+                (1, true) => return true,
+                (3, true) | (7, _) => return false,
+                _ => {}
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn calls_that_time_out_in_a_pause_spare_their_connection_but_a_flood_does_not() {
+        let cancelled = |call: u32, flags| {
+            [
+                headers(2 * call + 1, 4, "/now"),
+                frame(0, flags, 2 * call + 1, &[0; 40]),
+                frame(3, 0, 2 * call + 1, &[0, 0, 0, 8]),
+            ]
+            .concat()
+        };
+        // With the flag, a message ends its stream.
+        for (calls, flags) in [(2_000, 0), (4_000, 1)] {
+            assert!(responds_after((0..calls).flat_map(|call| cancelled(call, flags)).collect(), 99_999).await);
+        }
+        assert!(!responds_after((0..20_000).flat_map(|call| cancelled(call, 1)).collect(), 99_999).await);
+    }
+
+    #[tokio::test]
+    async fn many_unread_messages_arrive_whole_but_a_flood_does_not() {
+        let earlier = Vec::from_iter((0..30).flat_map(|call| headers(2 * call + 1, 5, "/now")));
+        let upload = |messages: &mut dyn Iterator<Item = Vec<u8>>| {
+            let frames = messages.flat_map(|message| frame(0, 0, 61, &message)).collect();
+            [earlier.clone(), headers(61, 4, "/upload"), frames, frame(0, 1, 61, &[])].concat()
+        };
+        assert!(responds_after(upload(&mut messages()), 61).await);
+        assert!(!responds_after(upload(&mut std::iter::repeat_n(vec![0; 20], 70_000)), 61).await);
     }
 
     struct Server {
@@ -367,19 +469,10 @@ mod tests {
     async fn start() -> Server {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         let (writes, later, stop) = (Arc::<AtomicUsize>::default(), Arc::<Notify>::default(), Arc::<Notify>::default());
-        let http2 = Http2 {
-            stream_window: None,
-            connection_window: None,
-            concurrent_streams: None,
-            ping_interval: Duration::from_secs(10),
-            ping_timeout: Duration::from_secs(10),
-            requests_may_block: false,
-            takes_http1: true,
-        };
         let (wire, stopped) = (Wire(theirs, writes.clone()), stop.clone());
         let connections = futures_util::stream::iter([wire]).chain(futures_util::stream::pending());
         let service = Paths(later.clone());
-        let served = tokio::spawn(async move { serve(connections, service, http2, stopped.notified()).await });
+        let served = tokio::spawn(async move { serve(connections, service, HTTP2, stopped.notified()).await });
         let (requests, connection) = client::handshake(TokioExecutor::new(), TokioIo::new(ours)).await.unwrap();
         tokio::spawn(connection);
         Server { requests, writes, later, stop, served }
