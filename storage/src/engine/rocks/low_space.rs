@@ -148,7 +148,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    fn levels(&self, cf: Cf, buffer: u64) -> Result<Levels> {
+    pub(super) fn levels(&self, cf: Cf, buffer: u64) -> Result<Levels> {
         self.levels_of(cf, self.tables(cf)?, buffer)
     }
 

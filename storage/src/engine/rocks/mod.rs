@@ -11,6 +11,7 @@ mod lock;
 mod low_space;
 mod open;
 mod options;
+mod overwrites;
 mod preloaded;
 mod prime;
 mod reclaim;

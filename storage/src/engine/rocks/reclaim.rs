@@ -18,15 +18,16 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 use super::error::from_rocks;
 use super::levels::Table;
 use super::low_space::{Limits, MayWrite};
+use super::overwrites::Overwrites;
 use super::removals::{Removals, Span, Spans};
 use super::tombstone_counts::TombstoneCounts;
 use super::{BEHIND_ALL_KEYS, RocksEngine};
 use crate::{Cf, Engine, Modify, Result, WriteBatch};
 
 /// A compaction may read this many bytes for each byte that it frees.
-const COST_RATIO: u64 = 4;
+pub(super) const COST_RATIO: u64 = 4;
 /// The bytes that each call adds to the allowance for compactions that free less.
-const ALLOWANCE: u64 = 64 << 20;
+pub(super) const ALLOWANCE: u64 = 64 << 20;
 
 /// The state of a database's space reclamation.
 #[derive(Default)]
@@ -34,6 +35,7 @@ pub(super) struct Reclaim {
     removals: Mutex<Removals>,
     /// The unspent allowance; `None` before the first call. It is locked for a whole call.
     allowance: Mutex<Option<u64>>,
+    overwrites: Mutex<Overwrites>,
     counts: Mutex<[TombstoneCounts; Cf::COUNT]>,
     pub limits: Mutex<[Limits; Cf::COUNT]>,
     /// Whether the owner calls [`RocksEngine::fit_compactions`], which lifts the limits when space returns.
@@ -41,8 +43,8 @@ pub(super) struct Reclaim {
 }
 
 impl RocksEngine {
-    /// Flushes recent deletions, and compacts the SST files that hold deleted data. Call it about once a minute, on a
-    /// thread that may block for long.
+    /// Flushes recent deletions, and compacts the SST files that hold deleted or overwritten data. Call it about once a
+    /// minute, on a thread that may block for long.
     ///
     /// Before each step it calls `may_write` with the estimated bytes that the step writes. A step that is refused is
     /// left for a later call. During the call, the responses also limit automatic compactions.
@@ -76,7 +78,10 @@ impl RocksEngine {
         for (cf, spans) in Cf::ALL.into_iter().zip(pending.families) {
             spans.ranges.into_iter().chain(spans.keys).for_each(|span| removals.add(cf, span));
         }
-        result
+        drop(removals);
+        result?;
+        let mut overwrites = self.inner.reclaim.overwrites.lock().unwrap_or_else(PoisonError::into_inner);
+        self.compact_overwritten(&mut overwrites, may_write)
     }
 
     /// Leaves in `pending` what is not done, also after an error.
@@ -190,7 +195,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    fn live_files(&self, cf: Cf) -> Result<Vec<LiveFile>> {
+    pub(super) fn live_files(&self, cf: Cf) -> Result<Vec<LiveFile>> {
         let mut files = self.inner.db.live_files().map_err(from_rocks)?;
         files.retain(|file| file.column_family_name == self.inner.name(cf));
         Ok(files)

@@ -62,6 +62,37 @@ fn every_kind_of_deletion_frees_its_space() {
 }
 
 #[test]
+fn overwritten_values_free_their_space_once_no_snapshot_needs_them() {
+    for (value_bytes, left) in [(1, 0), (VALUE_BYTES as usize, 1000)] {
+        for restarts in [false, true] {
+            let directory = TempDir::new().unwrap();
+            let mut engine = filled(&directory);
+            let snapshot = engine.snapshot();
+            write(&engine, |batch| (0..KEYS).for_each(|n| batch.put(Cf::Raw, key(n), vec![2; value_bytes])));
+            engine.reclaim_space(&|_| true).unwrap();
+            drop(snapshot);
+            if restarts {
+                drop(engine);
+                engine = open(&directory);
+            }
+            engine.reclaim_space(&|_| true).unwrap();
+            assert!((left..left + 15).contains(&stored(&engine)), "{value_bytes}, {restarts}: {}", stored(&engine));
+            assert_eq!(engine.get(Cf::Raw, &key(0)).unwrap().unwrap(), vec![2; value_bytes]);
+        }
+    }
+}
+
+#[test]
+fn a_hot_key_does_not_have_its_neighbours_rewritten() {
+    let directory = TempDir::new().unwrap();
+    let engine = filled(&directory);
+    write(&engine, |batch| (0..KEYS).for_each(|_| batch.put(Cf::Raw, key(500), "small")));
+    engine.reclaim_space(&|_| true).unwrap();
+    let files = std::fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().path());
+    assert_eq!(files.filter(|path| path.extension().is_some_and(|it| it == "sst")).count(), 2);
+}
+
+#[test]
 fn a_step_without_disk_space_is_postponed() {
     let directory = TempDir::new().unwrap();
     let engine = filled(&directory);
