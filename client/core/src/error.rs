@@ -34,7 +34,7 @@ impl Unreachable {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The call's timeout has passed. A transaction is not committed, but part of a raw batch or range may be written.
-    #[error("deadline exceeded; backoff: {spent}; last response: {last}")]
+    #[error("deadline exceeded: {last}")]
     TimedOut {
         /// The number of retries and the time spent, for each cause.
         spent: String,
@@ -94,6 +94,11 @@ impl Error {
     /// This holds for `TimedOut`, `Conflict`, `Deadlock` and `RolledBack`.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::TimedOut { .. } | Self::Conflict { .. } | Self::Deadlock { .. } | Self::RolledBack { .. })
+    }
+
+    /// Whether the same read would succeed for fewer keys. Stores say that only as text.
+    pub(crate) fn is_response_too_large(&self) -> bool {
+        matches!(self, Self::Refused(text) if text.starts_with("the response is too large"))
     }
 
     /// The same error for a request that may have been applied.

@@ -1,4 +1,4 @@
-//! One error for an oversized key or value, whichever layer rejects it.
+//! One error for an oversized key or value, whichever layer rejects it, and smaller reads for an oversized response.
 //!
 //! Limits are settings of the stores, and a request can fail at the gRPC decoder, the command or the Raft log. Released
 //! stores report that only as text, without the key. Invariant: an [`Error::Refused`] changes only its text, and no
@@ -30,6 +30,25 @@ pub(crate) fn check((key, value_len): Size<'_>) -> Result<()> {
 /// Rewrites a store's rejection if it concerns the size of this pair.
 pub(crate) fn explain(error: Error, pair: Size<'_>) -> Error {
     rewrite(error, pair.0, pair)
+}
+
+/// Reads all keys at once, or else part after part, as many as their values fit into a response.
+pub(crate) async fn read_in_parts<T: IntoIterator, F: Future<Output = Result<T>>>(
+    mut keys: &[Bytes],
+    read: impl Fn(Vec<Bytes>) -> F,
+) -> Result<Vec<T::Item>> {
+    let (mut found, mut part_len) = (Vec::new(), keys.len());
+    while !keys.is_empty() {
+        let (part, rest) = keys.split_at(part_len.min(keys.len()));
+        match read(part.to_vec()).await {
+            Err(error) if error.is_response_too_large() && part.len() > 1 => part_len = part.len().div_ceil(4),
+            pairs => {
+                found.extend(pairs?);
+                keys = rest;
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// The longest key and the largest value of a batch.

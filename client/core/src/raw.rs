@@ -103,15 +103,13 @@ impl<C: Cluster> RawClient<C> {
     /// Reads several keys, and returns the pairs that exist, in key order.
     pub async fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Vec<Pair>> {
         let request = |keys: &[Bytes]| RawBatchGetRequest { keys: keys.to_vec(), ..Default::default() };
-        let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
+        let keys = Vec::from_iter(keys.into_iter().map(Into::into).collect::<BTreeSet<Bytes>>());
         let largest = Largest::check_keys(&keys)?;
-        let responses = self.sender.ask_all(keys.into_iter().collect(), request, &mut self.sender.budget()).await;
-        let mut pairs = Vec::new();
-        for (_, answer) in responses.map_err(|error| largest.explain(error))? {
-            for pair in answer.pairs {
-                pairs.push(checked(pair)?);
-            }
-        }
+        let read = |keys| async {
+            let responses = self.sender.ask_all(keys, request, &mut self.sender.budget()).await?;
+            responses.into_iter().flat_map(|(_, response)| response.pairs).map(checked).collect::<Result<Vec<_>>>()
+        };
+        let mut pairs = oversize::read_in_parts(&keys, read).await.map_err(|error| largest.explain(error))?;
         pairs.sort();
         Ok(pairs)
     }

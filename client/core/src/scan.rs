@@ -10,12 +10,14 @@ use crate::budget::Budget;
 use crate::error::Result;
 use crate::layout::Layout;
 use crate::regions::Region;
-use crate::sender::Sender;
+use crate::sender::{Item, Sender};
 use crate::{Cluster, Pair};
 
 /// Pairs that are fetched at first: many who scan want only a few. Each page is four times as long as the one before it, up to the longest.
 const FIRST_PAGE: u32 = 64;
 const LONGEST_PAGE: u32 = 1024;
+/// The next page gets about as many pairs as would have filled this size on the last one.
+const PAGE_BYTES: usize = 4 << 20;
 
 /// The keys from `start` to before `end`. An empty `end` is behind all keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,19 +119,31 @@ pub(crate) fn pairs<C: Cluster, S: Source<C>>(
     range: Option<Range>,
     reverse: bool,
 ) -> impl Stream<Item = Result<Pair>> + Send + use<C, S> {
-    let pages = stream::try_unfold((range, FIRST_PAGE), move |(rest, limit)| {
+    let pages = stream::try_unfold((range, FIRST_PAGE), move |(rest, mut limit)| {
         let source = source.clone();
         async move {
             let Some(range) = rest else { return Ok(None) };
             let (cluster, budget) = (source.sender().cluster(), source.sender().budget());
             let began = cluster.now();
-            let (pairs, rest) = page(&source, range, reverse, limit).await?;
+            let (pairs, rest) = loop {
+                match page(&source, range.clone(), reverse, limit).await {
+                    Err(error) if error.is_response_too_large() && limit > 1 => limit = limit.div_ceil(8),
+                    page => break page?,
+                }
+            };
             // On a slow link, a longer page would not arrive within the timeout.
             let growth = if budget.is_most_of_it(4 * (cluster.now() - began)) { 1 } else { 4 };
-            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), (rest, LONGEST_PAGE.min(growth * limit)))))
+            let limit = fitting_pairs(&pairs).min(growth * limit);
+            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), (rest, limit))))
         }
     });
     pages.try_flatten()
+}
+
+/// How many pairs like these belong on a page.
+fn fitting_pairs(pairs: &[Pair]) -> u32 {
+    let mean = pairs.iter().map(Item::size).sum::<usize>() / pairs.len().max(1);
+    PAGE_BYTES.div_ceil(mean.max(1)).min(LONGEST_PAGE as usize) as u32
 }
 
 /// What the next region has of a range, or as much as fits on a page; and what is left.

@@ -108,7 +108,8 @@ impl<C: Cluster> Attempts<C> {
             self.previous_locks.clear();
         }
         let cluster = &**self.client.sender.cluster();
-        let delay = self.budget.next_delay(cluster, Reason::Lock, Duration::MAX, &error.to_string())?;
+        let last = if let Error::TimedOut { last, .. } = error { last } else { error.to_string() };
+        let delay = self.budget.next_delay(cluster, Reason::Lock, Duration::MAX, &last)?;
         cluster.observe(Event::TransactionRetry);
         cluster.sleep(delay).await;
         Ok(())

@@ -107,7 +107,8 @@ impl<C: Cluster> Snapshot<C> {
     ) -> Result<BTreeMap<Bytes, Bytes>> {
         let keys: Vec<Bytes> = wanted.into_iter().map(Into::into).collect();
         let largest = Largest::check_keys(&keys)?;
-        self.batch_get_within(keys, &mut self.sender.budget()).await.map_err(|error| largest.explain(error))
+        let read = |keys| async { self.batch_get_within(keys, &mut self.sender.budget()).await };
+        oversize::read_in_parts(&keys, read).await.map(BTreeMap::from_iter).map_err(|error| largest.explain(error))
     }
 
     async fn batch_get_within(&self, mut left: Vec<Bytes>, budget: &mut Budget) -> Result<BTreeMap<Bytes, Bytes>> {

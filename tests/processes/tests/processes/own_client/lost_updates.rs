@@ -100,7 +100,7 @@ async fn the_old_values_may_exceed_the_size_of_a_response() {
     client.load(keys.map(|key| (key.into(), Some(vec![0; 900_000].into())))).await.unwrap();
     for is_changed in [true, false] {
         let mut txn = client.begin(Mode::PESSIMISTIC).await.unwrap();
-        assert!(txn.batch_get(keys).await.is_err());
+        assert_eq!(client.snapshot_at(txn.start_ts()).batch_get(keys).await.unwrap().len(), keys.len());
         if is_changed {
             client.load([("d".into(), Some(vec![1; 900_000].into()))]).await.unwrap();
         }
