@@ -2,6 +2,9 @@
 //!
 //! Owner: shared by a client and its clones. Invariant: only a client that has never reached the scheduler waits for
 //! it, so raw writes continue while the scheduler is down.
+//!
+//! The time is that of timestamps, which never goes back. After a clock correction, the cluster time would lie before
+//! the sessions that regions have evicted, and they would reject the first attempt of every write.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -18,11 +21,11 @@ use crate::scheduler_client::SchedulerClient;
 
 /// How soon a client notices the end of an upgrade.
 const FORMAT_CHECK: Duration = Duration::from_secs(2);
-/// How soon it then notices a correction of the cluster time.
+/// How soon it then notices a jump of the time.
 const TIME_CHECK: Duration = Duration::from_secs(60);
 
 struct Reading {
-    /// The cluster time at `taken_at`; `None` if the cluster has no sessions.
+    /// The time at `taken_at`; `None` if the cluster has no sessions.
     time: Option<Duration>,
     taken_at: Instant,
 }
@@ -33,8 +36,10 @@ impl Reading {
             if !had_sessions && is_behind_old_follower(scheduler).await? {
                 return Ok(Self { time: None, taken_at: Instant::now() });
             }
-            let time = match tokio::try_join!(scheduler.get_features(), scheduler.cluster_time()) {
-                Ok((features, time)) => (features.format >= format::WRITE_SESSIONS).then_some(time),
+            let time = match tokio::try_join!(scheduler.get_features(), scheduler.tso(1)) {
+                Ok((features, ts)) => {
+                    (features.format >= format::WRITE_SESSIONS).then(|| Duration::from_millis(ts.physical as u64))
+                }
                 // Earlier releases show the features only to operators.
                 Err(Error::Status { code: Code::PermissionDenied, .. }) => None,
                 Err(error) => return Err(error),
@@ -65,7 +70,7 @@ fn lock(reading: &Mutex<Reading>) -> MutexGuard<'_, Reading> {
 pub(crate) struct SessionClock(OnceCell<Arc<Mutex<Reading>>>);
 
 impl SessionClock {
-    /// The cluster time, if the cluster has sessions.
+    /// The time for a stamp, if the cluster has sessions.
     pub(crate) async fn time(&self, scheduler: &SchedulerClient) -> Result<Option<Duration>> {
         let first = || async {
             let reading = Arc::new(Mutex::new(Reading::take(scheduler, false).await?));

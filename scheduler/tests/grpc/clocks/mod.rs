@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use client::SchedulerClient;
 use client::clock::{MemberClock, Owner, Reading};
+use proto::featurepb::StoreReport;
 use proto::healthpb::CompareClocksRequest;
 use proto::healthpb::clocks_client::ClocksClient;
 use proto::pdpb::{GetMinTsRequest, StoreStats, UpdateServiceGcSafePointRequest};
@@ -150,4 +151,18 @@ async fn a_hold_that_is_set_after_all_clocks_jump_survives_the_step() {
     }
     client.update_service_safe_point("new", HELD, 60).await.unwrap();
     assert_eq!(client.update_gc_safe_point(HELD + 1).await.unwrap(), HELD);
+}
+
+/// Regions reject a write whose stamp precedes the sessions that they have evicted.
+#[tokio::test]
+async fn the_stamps_of_writes_do_not_go_back_with_a_corrected_clock() {
+    let scheduler = TestScheduler::start_on(MemEngine::new(), HandClock::at(AHEAD_MS), "127.0.0.1:0").await;
+    let client = scheduler.scheduler_client().await;
+    let report = StoreReport { store_id: 1, format: proto::format::CURRENT, ..Default::default() };
+    client.report_store(report).await.unwrap();
+    client.tso(1).await.unwrap();
+    scheduler.clock.set(START_MS);
+    let raw = client::Client::with_scheduler(client, Default::default(), BOUND).raw();
+    let stamp = client_core::Cluster::session_time(&**raw.sender().cluster()).await.unwrap();
+    assert!(stamp >= Some(Duration::from_millis(AHEAD_MS)), "{stamp:?}");
 }
