@@ -268,8 +268,18 @@ impl Cluster for Stores {
     }
 
     async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
+        Ok(self.regions_and_down_peers(start, end, limit).await?.0)
+    }
+
+    async fn regions_and_down_peers(
+        &self,
+        start: Bytes,
+        end: Bytes,
+        limit: u32,
+    ) -> Result<(Vec<Located>, Vec<u64>), Unreachable> {
         let found = self.scan_regions(start, end, limit).await.map_err(failed_lookup)?;
-        Ok(found.into_iter().filter_map(located).collect())
+        let down = found.iter().flat_map(|region| &region.down_peers).filter_map(|down| Some(down.peer?.id)).collect();
+        Ok((found.into_iter().filter_map(located).collect(), down))
     }
 
     async fn timestamp(&self) -> Result<u64, Unreachable> {

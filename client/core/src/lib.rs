@@ -120,10 +120,20 @@ pub trait Cluster: Send + Sync + 'static {
         self.regions(start, limit)
     }
 
+    /// Like [`regions_in`](Self::regions_in), with the ids of the peers that their leaders report as down.
+    fn regions_and_down_peers(
+        &self,
+        start: Bytes,
+        end: Bytes,
+        limit: u32,
+    ) -> impl Future<Output = Result<(Vec<Located>, Vec<u64>), Unreachable>> + Send {
+        async move { Ok((self.regions_in(start, end, limit).await?, Vec::new())) }
+    }
+
     /// Gets a timestamp from the scheduler, greater than every timestamp issued before the call.
     fn timestamp(&self) -> impl Future<Output = Result<u64, Unreachable>> + Send;
 
-    /// About the cluster time, if all stores support write sessions and [`send`](Self::send) transmits
+    /// About the time of a new timestamp, if all stores support write sessions and [`send`](Self::send) transmits
     /// [`Call::write_id`]. Each raw write calls this. With the default, a resent write may be applied twice.
     fn session_time(&self) -> impl Future<Output = Result<Option<Duration>, Unreachable>> + Send {
         std::future::ready(Ok(None))

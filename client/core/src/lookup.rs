@@ -112,15 +112,23 @@ impl<C: Cluster> Sender<C> {
         }
     }
 
+    /// Reloads a region in the background if its down peers may have changed. No read waits for the scheduler.
+    pub(crate) fn refresh_down_peers(&self, region: &Region) {
+        if region.down_peers.take_reload(self.cluster().now()) {
+            let (sender, start) = (self.clone(), region.meta().start_key.clone());
+            self.cluster().spawn(Box::pin(async move { _ = sender.load(start, 1).await }));
+        }
+    }
+
     /// Loads regions from the scheduler into the cache. Returns the end of the last one, which may be empty.
     async fn load(&self, start: Bytes, limit: u32) -> Result<Bytes, Unreachable> {
         let spans = [self.raw_layout().span(), self.txn_layout().span()];
         let end = spans.into_iter().find(|(first, end)| (first..end).contains(&&start)).unwrap_or_default().1;
-        let located = self.cluster().regions_in(start, end, limit).await;
+        let located = self.cluster().regions_and_down_peers(start, end, limit).await;
         self.regions().scheduler_answers(located.is_ok(), self.cluster().now());
-        let located = located?;
+        let (located, down_peers) = located?;
         let reached = located.last().map(|(region, _)| region.end_key.clone()).unwrap_or_default();
-        self.regions().learn(located, self.cluster().now(), self.cluster().random());
+        self.regions().learn_with(located, &down_peers, self.cluster().now(), self.cluster().random());
         Ok(reached)
     }
 }

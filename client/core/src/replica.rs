@@ -36,11 +36,13 @@ impl ReadPolicy {
     pub(crate) const LEADER: Self = Self::Prefer(Replica::Leader);
     const STALE: Self = Self::Prefer(Replica::Stale);
 
-    /// The peer for a replica read, which is on none of the `down` stores. `None` means an ordinary read at the leader.
+    /// The peer for a replica read, which is not down and on none of the `down` stores. `None` means an ordinary read at
+    /// the leader.
     pub(crate) fn choose(self, region: &Region, down: &[u64], cluster: &impl Cluster) -> Option<Peer> {
         let leader = region.leader()?;
         let is_near = |peer: &Peer| cluster.is_near(peer.store_id);
-        let available = || region.answering(cluster.now()).filter(|peer| !down.contains(&peer.store_id));
+        let is_up = |peer: &Peer| !down.contains(&peer.store_id) && !region.down_peers.contains(peer.id);
+        let available = || region.answering(cluster.now()).filter(is_up);
         let candidates: Vec<Peer> = match self {
             Self::LEADER => return None,
             Self::Prefer(Replica::Follower) => available().filter(|peer| *peer != leader).collect(),

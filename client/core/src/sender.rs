@@ -210,9 +210,12 @@ impl<C: Cluster> Sender<C> {
         let Some((peer, mut context)) = self.target(region, call.take_context(), budget).await? else {
             return Ok(None);
         };
-        if std::mem::take(&mut context.replica_read)
+        let is_replica_read = std::mem::take(&mut context.replica_read) && self.replica != ReadPolicy::LEADER;
+        if is_replica_read {
+            self.refresh_down_peers(region);
+        }
+        if is_replica_read
             && !budget.needs_leader
-            && self.replica != ReadPolicy::LEADER
             && let timeout = REPLICA_TIMEOUT.min(self.patience / 3)
             && budget.left(self.cluster.now()) > timeout
             && let down = before(&*self.cluster, timeout / 2, Box::pin(self.cluster.down_stores()).as_mut()).await
@@ -223,6 +226,7 @@ impl<C: Cluster> Sender<C> {
             budget.needs_leader = answer.is_none();
             if answer.is_none() {
                 self.cluster.observe(Event::ReplicaFallback);
+                region.down_peers.on_failure(self.cluster.now());
             }
             return Ok(answer);
         }

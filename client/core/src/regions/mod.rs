@@ -6,6 +6,7 @@
 //! Any entry may be stale. A store then returns a region error, and [`RegionCache::refused`] corrects the cache.
 
 mod advice;
+mod down_peers;
 mod index;
 mod region;
 mod starts;
@@ -22,6 +23,7 @@ use arc_swap::ArcSwap;
 pub use advice::Advice;
 pub use region::Region;
 
+use self::down_peers::DownPeers;
 use self::index::Index;
 use self::region::Failures;
 use crate::Located;
@@ -84,12 +86,24 @@ impl RegionCache {
     /// Inserts regions, except those that overlap a valid entry with a newer epoch. `random` adds jitter to their
     /// expiry times.
     pub fn learn(&self, located: impl IntoIterator<Item = Located>, now: Duration, random: u64) {
+        self.learn_with(located, &[], now, random);
+    }
+
+    /// Like [`learn`](Self::learn), with the ids of those regions' down peers.
+    pub(crate) fn learn_with(
+        &self,
+        located: impl IntoIterator<Item = Located>,
+        down: &[u64],
+        now: Duration,
+        random: u64,
+    ) {
         let mut stores = self.stores();
         let mut index = Index::clone(&self.index.load());
         for (meta, leader) in located {
             let failures = |store: u64| stores.entry(store).or_default().clone();
             let life = LIFE + LIFE / 1_000 * (random % 100) as u32;
-            let region = Arc::new(Region::new(meta, leader, now + life, failures));
+            let down = meta.peers.iter().map(|peer| peer.id).filter(|id| down.contains(id)).collect();
+            let region = Arc::new(Region::new(meta, leader, DownPeers::new(down, now), now + life, failures));
             let newer = |known: &&Arc<Region>| known.is_believed(now) && known.is_newer_than(&region);
             let newer = index.overlaps(&region).find(newer).cloned();
             match newer {

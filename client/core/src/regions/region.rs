@@ -8,6 +8,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::Context;
 use proto::metapb::{self, Peer, RegionEpoch};
 
+use super::DownPeers;
 use crate::response::LeaderCheck;
 
 /// What has gone wrong with a store. All regions that have a peer there share it.
@@ -37,6 +38,7 @@ pub struct Region {
     failures: Vec<Arc<Failures>>,
     meta: metapb::Region,
     pub(crate) leader_check: LeaderCheck,
+    pub(crate) down_peers: DownPeers,
 }
 
 impl Region {
@@ -44,6 +46,7 @@ impl Region {
     pub(super) fn new(
         meta: metapb::Region,
         leader: Option<Peer>,
+        down_peers: DownPeers,
         ends: Duration,
         failures: impl FnMut(u64) -> Arc<Failures>,
     ) -> Self {
@@ -53,6 +56,7 @@ impl Region {
             meta,
             failures,
             leader_check: LeaderCheck::default(),
+            down_peers,
             leader: AtomicUsize::new(0),
             failures_then: AtomicU64::new(0),
             seen: AtomicU64::new(u64::MAX),

@@ -31,6 +31,7 @@ struct State {
     dead: BTreeSet<u64>,
     near: BTreeSet<u64>,
     reported_down: BTreeSet<u64>,
+    down_peers: BTreeSet<u64>,
     events: BTreeMap<String, u32>,
     refusals: BTreeMap<u64, VecDeque<errorpb::Error>>,
     now: Duration,
@@ -97,6 +98,8 @@ impl World {
                 region.region_epoch.get_or_insert_default().conf_ver += 2;
             }
             ("store", [store, how]) => state.set(store.parse()?, how)?,
+            ("peer", [store, "down"]) => _ = state.down_peers.insert(peer(store.parse()?).id),
+            ("peer", [store, "up"]) => _ = state.down_peers.remove(&peer(store.parse()?).id),
             ("scheduler", [how]) => state.set(SCHEDULER, how)?,
             ("refuse", [store, why]) => {
                 state.refusals.entry(store.parse()?).or_default().extend(vec![refusal(why)?; times]);
@@ -220,6 +223,15 @@ impl Cluster for World {
         Ok(found)
     }
 
+    async fn regions_and_down_peers(
+        &self,
+        start: Bytes,
+        _: Bytes,
+        limit: u32,
+    ) -> std::result::Result<(Vec<Located>, Vec<u64>), Unreachable> {
+        Ok((self.regions(start, limit).await?, self.state().down_peers.iter().copied().collect()))
+    }
+
     async fn timestamp(&self) -> std::result::Result<u64, Unreachable> {
         Ok(1)
     }
@@ -264,8 +276,9 @@ impl Cluster for World {
         state.tell(format!("waits {} ms", time.as_millis()));
     }
 
-    fn spawn(&self, _: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        panic!("contract of the test: nothing is locked, so nothing is cleaned up");
+    fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.state().tell("in the background:".to_owned());
+        pollster::block_on(work);
     }
 
     fn random(&self) -> u64 {
