@@ -172,7 +172,7 @@ pub use bytes::Bytes;
 pub use change_feed::FEED_SERVICE_PREFIX;
 pub use change_feed::{ChangeFeed, FeedMonitor};
 pub use client_core::bulk;
-pub use client_core::feed::shared::{FeedStatus, SlowRegion, UncoveredRange};
+pub use client_core::feed::shared::{FeedErrors, FeedStatus, SlowRegion, UncoveredRange};
 pub use client_core::feed::{Change, Changes};
 pub use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
 pub use client_core::txn::Mode;

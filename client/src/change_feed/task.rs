@@ -66,7 +66,7 @@ impl Task {
         while time.changed().await.is_ok() {
             let now = *time.borrow_and_update();
             let old = now.saturating_sub(timestamp(OLD_LOCK_MS, 0));
-            let locks = self.hub.with(|feeds| feeds.locks_before(self.id, old));
+            let locks = self.hub.with(|feeds| feeds.claim_locks_before(self.id, old));
             self.sender.resolve_abandoned(locks, now).await;
         }
     }

@@ -58,6 +58,11 @@ impl Matcher {
         Ok(())
     }
 
+    /// Whether the initial scan is still running.
+    pub(super) fn is_scanning(&self) -> bool {
+        !self.is_initialized
+    }
+
     fn is_pipelined(&self, decision: &Row) -> bool {
         self.open.get(&(decision.start_ts, decision.key.clone())).is_some_and(|written| written.generation > 0)
     }

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use proto::cdcpb::ChangeDataRequest;
 
 use super::{Feed, Lost};
+use crate::budget::Reason;
 use crate::error::{Error, Result, Unreachable};
 use crate::regions::{Advice, Region};
-use crate::{Cluster, Sender};
+use crate::{Cluster, Event, Sender};
 
 /// The longest pause before a part subscribes again.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -57,7 +58,9 @@ impl<C: Cluster> Sender<C> {
         if error.store_not_match.is_some() {
             cluster.is_elsewhere(store);
         }
-        Ok(match self.regions().refused(&region, store, error, (cluster.now(), cluster.random())) {
+        let advice = self.regions().refused(&region, store, error, (cluster.now(), cluster.random()));
+        cluster.observe(Event::Retry(if let Advice::Wait(reason) = advice { reason } else { Reason::Moved }));
+        Ok(match advice {
             Advice::AtOnce => Duration::ZERO,
             // Subscribing changes nothing, so it can always be repeated.
             Advice::Wait(_) | Advice::GiveUp(_) => Duration::from_micros(cluster.random() % PAUSE.as_micros() as u64),
@@ -74,6 +77,7 @@ impl<C: Cluster> Sender<C> {
         }
         let pause = |Lost { start, region, .. }| {
             self.regions().store_failed(&region, store, self.cluster().now());
+            self.cluster().observe(Event::Retry(Reason::Connection));
             (start, PAUSE)
         };
         Ok(feed.store_lost(store).into_iter().map(pause).collect())

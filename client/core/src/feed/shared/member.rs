@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::cdcpb::event::{LogType, Row};
 
+use super::status::FeedErrors;
 use super::streams::Pool;
 use crate::error::Error;
 use crate::feed::{Changes, Feed};
@@ -68,12 +69,13 @@ pub(super) struct Member {
     received: u64,
     pub(super) advanced_at: Duration,
     pub(super) usage: Usage,
+    pub(super) errors: FeedErrors,
     has_restarted: bool,
 }
 
 impl Member {
     pub(super) fn new(feed: Feed, now: Duration) -> Self {
-        let (lookups, attempts, unread, usage) = Default::default();
+        let (lookups, attempts, unread, usage, errors) = Default::default();
         let (phase, delivered, received) = (Phase::Running, feed.resolved, feed.resolved);
         let mut member = Self {
             feed,
@@ -85,6 +87,7 @@ impl Member {
             received,
             advanced_at: now,
             usage,
+            errors,
             has_restarted: false,
         };
         member.start(now);

@@ -24,7 +24,7 @@ use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, event};
 
 pub use self::member::Lookup;
 use self::member::{Member, Phase, STARTING, Usage};
-pub use self::status::{FeedStatus, SlowRegion, UncoveredRange};
+pub use self::status::{FeedErrors, FeedStatus, SlowRegion, UncoveredRange};
 use self::streams::Streams;
 pub use self::streams::{STREAMS_PER_STORE, StreamId};
 use super::buffer::Buffer;
@@ -66,14 +66,27 @@ pub struct SharedFeeds<C> {
     read_ahead_limit: usize,
     /// The latest timestamp from the scheduler, and the time when it arrived.
     clock: Option<(u64, Duration)>,
+    /// The locks that feeds have begun to resolve since then, by start timestamp and key.
+    claimed_locks: BTreeSet<(u64, Bytes)>,
     wakeups: BTreeSet<Wakeup>,
 }
 
 impl<C: Cluster> SharedFeeds<C> {
     /// Feeds with an unread batch may together receive `read_ahead_limit` more bytes, before the largest is suspended.
     pub fn new(sender: Sender<C>, read_ahead_limit: usize) -> Self {
-        let (members, streams, usage, clock, wakeups) = Default::default();
-        Self { sender, members, streams, last_feed: 0, last_request: 0, usage, read_ahead_limit, clock, wakeups }
+        let (members, streams, usage, clock, claimed_locks, wakeups) = Default::default();
+        Self {
+            sender,
+            members,
+            streams,
+            last_feed: 0,
+            last_request: 0,
+            usage,
+            read_ahead_limit,
+            clock,
+            claimed_locks,
+            wakeups,
+        }
     }
 
     /// Makes even two feeds share a stream, so that a test needs only a few.
@@ -136,13 +149,19 @@ impl<C: Cluster> SharedFeeds<C> {
         let (now, parts) = (self.sender.cluster().now(), member.feed.parts.len());
         let region = match region {
             Ok(Some(region)) => region,
-            Ok(None) => return member.schedule(start, now, "the region lookup at the scheduler timed out"),
+            Ok(None) => {
+                member.errors.lookup_failed += 1;
+                return member.schedule(start, now, "the region lookup at the scheduler timed out");
+            }
             Err(error) => return self.end(id, error),
         };
         member.feed.last_request = self.last_request;
         let (store, request) = match self.sender.subscribe_part(&mut member.feed, &start, region) {
             Ok(subscription) => subscription,
-            Err(pause) => return member.schedule(start, now + pause, "the scheduler's region is outdated"),
+            Err(pause) => {
+                member.errors.lookup_failed += 1;
+                return member.schedule(start, now + pause, "the scheduler's region is outdated");
+            }
         };
         self.last_request = request.request_id;
         member.attempts.entry(start).or_default().region_and_store = Some((request.region_id, store));
@@ -192,7 +211,7 @@ impl<C: Cluster> SharedFeeds<C> {
         }
         if let Some(lost) = member.feed.take(message).pop() {
             self.wakeups.extend(self.streams.cancel(request_id).into_iter().chain([Wakeup::Locate(id)]));
-            let (start, failure) = (lost.start.clone(), status::describe(&lost));
+            let (start, failure) = (lost.start.clone(), member.errors.record(&lost));
             match self.sender.subscription_ended(lost) {
                 Ok(pause) => member.schedule(start, self.sender.cluster().now() + pause, &failure),
                 Err(error) => return self.end(id, error),
@@ -229,6 +248,7 @@ impl<C: Cluster> SharedFeeds<C> {
             }
             match self.sender.stream_failed(&mut member.feed, store, cause) {
                 Ok(parts) => {
+                    member.errors.store_unreachable += parts.len() as u64;
                     for (start, pause) in parts {
                         member.schedule(start, now + pause + RETRY_SPACING * member.lookups.len() as u32, &failure);
                     }
@@ -277,6 +297,17 @@ impl<C: Cluster> SharedFeeds<C> {
     /// [`Feed::locks_before`] for one feed.
     pub fn locks_before(&self, id: FeedId, ts: u64) -> BTreeMap<u64, Vec<Bytes>> {
         self.members.get(&id).map(|member| member.feed.locks_before(ts)).unwrap_or_default()
+    }
+
+    /// Like [`locks_before`](Self::locks_before), without the locks that another feed has claimed since the last
+    /// [`set_time`](Self::set_time). So feeds on one range resolve a lock once.
+    pub fn claim_locks_before(&mut self, id: FeedId, ts: u64) -> BTreeMap<u64, Vec<Bytes>> {
+        let mut locks = self.locks_before(id, ts);
+        locks.retain(|start_ts, keys| {
+            keys.retain(|key| self.claimed_locks.insert((*start_ts, key.clone())));
+            !keys.is_empty()
+        });
+        locks
     }
 }
 

@@ -33,6 +33,28 @@ pub struct FeedStatus {
     pub slowest_region: Option<SlowRegion>,
     /// The ranges that no store is serving, in key order. Adjacent ones are joined.
     pub uncovered: Vec<UncoveredRange>,
+    /// The number of regions that the feed is subscribed to.
+    pub regions: usize,
+    /// The failures that the feed has retried since it was opened.
+    pub errors: FeedErrors,
+}
+
+/// How often a change feed has had to subscribe to a region again, by cause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FeedErrors {
+    /// The store did not lead the region.
+    pub not_leader: u64,
+    /// The region had split, merged or changed its peers.
+    pub region_changed: u64,
+    /// The store was overloaded, or the feed too slow for the region's writes.
+    pub store_busy: u64,
+    /// The stream to the store had failed.
+    pub store_unreachable: u64,
+    /// The scheduler did not name the region in time.
+    pub lookup_failed: u64,
+    /// Any other cause.
+    pub other: u64,
 }
 
 /// The region that a change feed waits for.
@@ -45,6 +67,8 @@ pub struct SlowRegion {
     pub store_id: u64,
     /// The client has received the region's changes up to this timestamp.
     pub resolved_ts: u64,
+    /// Whether the store is still sending the changes before the subscription. If not, a lag usually means an old lock.
+    pub is_in_initial_scan: bool,
 }
 
 /// Keys of a change feed that have no working subscription.
@@ -62,8 +86,9 @@ pub struct UncoveredRange {
 impl fmt::Display for FeedStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "lag {:.1} s", self.lag.as_secs_f64())?;
-        if let Some(SlowRegion { region_id, store_id, .. }) = self.slowest_region {
-            write!(f, "; slowest region {region_id} at store {store_id}")?;
+        if let Some(SlowRegion { region_id, store_id, is_in_initial_scan, .. }) = self.slowest_region {
+            let phase = if is_in_initial_scan { ", in its initial scan" } else { "" };
+            write!(f, "; slowest region {region_id} at store {store_id}{phase}")?;
         }
         if let Some(UncoveredRange { start, end, cause }) = self.uncovered.first() {
             let end = end.as_ref().map_or("the end".to_owned(), |end| format!("\"{}\"", end.escape_ascii()));
@@ -81,6 +106,7 @@ impl<C: Cluster> SharedFeeds<C> {
     pub fn set_time(&mut self, ts: u64) {
         let now = self.sender.cluster().now();
         self.clock = Some((ts, now));
+        self.claimed_locks.clear();
         // A feed that starts in the future is not stalled.
         self.members.values_mut().filter(|member| member.feed.since > ts).for_each(|member| member.advanced_at = now);
     }
@@ -103,6 +129,8 @@ impl<C: Cluster> SharedFeeds<C> {
             is_suspended: matches!(member.phase, Phase::Suspended),
             slowest_region: member.slowest_region(),
             uncovered: member.uncovered(),
+            regions: member.feed.requests.len(),
+            errors: member.errors,
         })
     }
 }
@@ -115,7 +143,10 @@ impl Member {
     fn slowest_region(&self) -> Option<SlowRegion> {
         let (resolved_ts, start) = self.feed.by_resolved.first().filter(|_| matches!(self.phase, Phase::Running))?;
         let (region_id, store_id) = self.attempts.get(start)?.region_and_store?;
-        Some(SlowRegion { region_id, store_id, resolved_ts: *resolved_ts })
+        let is_served = self.attempts[start].failure.is_none();
+        let is_in_initial_scan =
+            is_served && self.feed.parts[start].subscription.as_ref().is_some_and(|it| it.matcher.is_scanning());
+        Some(SlowRegion { region_id, store_id, resolved_ts: *resolved_ts, is_in_initial_scan })
     }
 
     fn uncovered(&self) -> Vec<UncoveredRange> {
@@ -138,16 +169,20 @@ impl Member {
     }
 }
 
-/// Why a subscription has ended.
-pub(super) fn describe(Lost { region, store, error, .. }: &Lost) -> String {
-    let region = region.id();
-    if error.not_leader.is_some() || error.region_not_found.is_some() {
-        format!("store {store} does not lead region {region}")
-    } else if error.epoch_not_match.is_some() {
-        format!("region {region} has changed")
-    } else if let Some(busy) = &error.server_is_busy {
-        format!("store {store} is busy: {}", busy.reason)
-    } else {
-        format!("the subscription to region {region} at store {store} has ended")
+impl FeedErrors {
+    /// Counts the end of a subscription, and describes its cause.
+    pub(super) fn record(&mut self, Lost { region, store, error, .. }: &Lost) -> String {
+        let region = region.id();
+        let (count, cause) = if error.not_leader.is_some() || error.region_not_found.is_some() {
+            (&mut self.not_leader, format!("store {store} does not lead region {region}"))
+        } else if error.epoch_not_match.is_some() {
+            (&mut self.region_changed, format!("region {region} has changed"))
+        } else if let Some(busy) = &error.server_is_busy {
+            (&mut self.store_busy, format!("store {store} is busy: {}", busy.reason))
+        } else {
+            (&mut self.other, format!("the subscription to region {region} at store {store} has ended"))
+        };
+        *count += 1;
+        cause
     }
 }

@@ -209,7 +209,10 @@ fn the_status_names_the_slowest_region_and_the_uncovered_keys_through_retries() 
         feeds.receive(resolved(request, ts));
     }
     feeds.next_changes(id).unwrap();
-    assert_eq!((line(feeds).as_str(), feeds.stalled().count()), ("lag 1.0 s; slowest region 2 at store 2", 0));
+    assert_eq!(
+        (line(feeds).as_str(), feeds.stalled().count()),
+        ("lag 1.0 s; slowest region 2 at store 2, in its initial scan", 0)
+    );
 
     feeds.stream_failed(stream, &Unreachable::unsent("reset"));
     feeds.sender.cluster().seconds.store(15, Ordering::Relaxed);
@@ -305,5 +308,42 @@ fn a_few_feeds_share_no_stream() {
     for _ in 0..6 {
         assert!(BTreeSet::from_iter(open_large(feeds).1).into_iter().all(|stream| taken.insert(stream)));
         assert!(taken.insert(open(feeds, of_first_region()).1));
+    }
+}
+
+#[test]
+fn a_status_counts_errors_by_cause_and_shows_the_initial_scan() {
+    let feeds = &mut feeds(usize::MAX);
+    let (id, _, request) = open(feeds, Feed::of_range(7, &.., 10, false).unwrap());
+    assert_eq!(feeds.status(id).unwrap().regions, 2);
+    let moved = proto::cdcpb::Error { not_leader: Some(Default::default()), ..Default::default() };
+    feeds.receive(message(request, event::Event::Error(moved)));
+    assert_eq!(feeds.status(id).unwrap().regions, 1);
+    locate(feeds, id);
+    let (stream, _) = sent(feeds).pop().unwrap();
+    feeds.stream_failed(stream, &Unreachable::unsent("gone"));
+    let expected = FeedErrors { not_leader: 1, store_unreachable: 1, ..FeedErrors::default() };
+    assert_eq!(feeds.status(id).unwrap().errors, expected);
+
+    let (id, _, request) = open(feeds, of_first_region());
+    feeds.receive(committed(request, "a", 11));
+    assert!(feeds.status(id).unwrap().to_string().contains("at store 1, in its initial scan"));
+    let entries = vec![Row { r#type: LogType::Initialized as i32, ..Default::default() }];
+    feeds.receive(message(request, event::Event::Entries(Entries { entries })));
+    assert!(!feeds.status(id).unwrap().slowest_region.unwrap().is_in_initial_scan);
+}
+
+#[test]
+fn feeds_on_one_range_resolve_a_lock_once_in_a_round() {
+    let feeds = &mut feeds(usize::MAX);
+    let ids = [(); 2].map(|()| {
+        let (id, _, request) = open(feeds, of_first_region());
+        let lock = Row { r#type: LogType::Prewrite as i32, start_ts: 11, key: "a".into(), ..Default::default() };
+        feeds.receive(message(request, event::Event::Entries(Entries { entries: vec![lock] })));
+        id
+    });
+    for now in [20, 30] {
+        feeds.set_time(now);
+        assert_eq!(ids.map(|id| feeds.claim_locks_before(id, now).len()), [1, 0]);
     }
 }
