@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client_core::{Cluster, Located, Sender};
@@ -9,6 +10,7 @@ use proto::metapb::StoreLabel;
 use security::Security;
 use slog::Logger;
 
+use crate::connection::JOB_PATIENCE;
 use crate::counters::Counters;
 use crate::discovery::Endpoints;
 use crate::error::Result;
@@ -168,6 +170,14 @@ impl Client {
     /// or response may still be crossing a slow link. It suits a tool whose user has not chosen a timeout.
     pub fn wait_for_transfers(&self) {
         self.sender.cluster().wait_for_transfers();
+    }
+
+    /// A client whose calls have a timeout of one minute, so that a long job outlasts the restart of any member. Calls of
+    /// [`scheduler`](Self::scheduler) get that time for this client's clones too, because they share the connection.
+    #[must_use]
+    pub fn for_long_job(&self) -> Self {
+        self.scheduler().connection.serves_long_job.store(true, Ordering::Relaxed);
+        Self { sender: self.sender.clone().with_patience(JOB_PATIENCE) }
     }
 
     /// The id of its keyspace; `None` for API V1.

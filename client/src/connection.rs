@@ -35,6 +35,8 @@ use crate::link::Path;
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Calls ride out so long without a scheduler. Another one may lead after one second, and nobody should wait for much longer than that.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the calls of a long job wait, which is enough for a member's restart and the election after it.
+pub(crate) const JOB_PATIENCE: Duration = Duration::from_secs(60);
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_millis(250);
 /// A new client waits for so long for schedulers that elect a leader.
@@ -116,6 +118,8 @@ pub(crate) struct Connection {
     moves: watch::Sender<()>,
     /// A call was given up, and no scheduler has been found since.
     is_silent: AtomicBool,
+    /// Calls are retried for [`JOB_PATIENCE`].
+    pub(crate) serves_long_job: AtomicBool,
     /// A task looks for the leader after a cancelled call.
     is_refreshing: AtomicBool,
     logger: Logger,
@@ -153,9 +157,18 @@ impl Connection {
 
     fn start(endpoints: Endpoints, Found { cluster_id, leader, members }: Found, logger: Logger) -> Arc<Self> {
         let (members, leader) = (RwLock::new(members), RwLock::new(leader));
-        let (moves, is_silent, is_refreshing) = Default::default();
-        let connection =
-            Arc::new(Self { endpoints, members, cluster_id, leader, moves, is_silent, is_refreshing, logger });
+        let (moves, is_silent, serves_long_job, is_refreshing) = Default::default();
+        let connection = Arc::new(Self {
+            endpoints,
+            members,
+            cluster_id,
+            leader,
+            moves,
+            is_silent,
+            serves_long_job,
+            is_refreshing,
+            logger,
+        });
         tokio::spawn(Self::follow_members(Arc::downgrade(&connection)));
         if connection.endpoints.may_forward {
             tokio::spawn(Self::end_forwarding(Arc::downgrade(&connection)));
@@ -208,7 +221,11 @@ impl Connection {
 
     /// The limit of a call with all its retries.
     pub(crate) fn timeout(&self) -> Duration {
-        self.endpoints.timeout()
+        self.endpoints.timeout().max(self.job_patience())
+    }
+
+    fn job_patience(&self) -> Duration {
+        if self.serves_long_job.load(Ordering::Relaxed) { JOB_PATIENCE } else { Duration::ZERO }
     }
 
     /// Whether requests reach the leader through a follower.
@@ -375,7 +392,7 @@ impl Connection {
             if !error.is_transport() {
                 return Err(error);
             }
-            if self.is_silent.load(Ordering::Relaxed) || began.elapsed() >= PATIENCE {
+            if self.is_silent.load(Ordering::Relaxed) || began.elapsed() >= PATIENCE.max(self.job_patience()) {
                 self.is_silent.store(true, Ordering::Relaxed);
                 return Err(error);
             }
