@@ -38,7 +38,7 @@ function showTiles() {
     const peak = drawChart(`${kind}-latency`, [['var(--faint)', frame => frame.total[latency]?.[1]], ['var(--quiet)', frame => frame.total[latency]?.[0]]]);
     const [median, p99] = total?.[latency] ?? [];
     const note = !p99 ? '' : isFailing ? 'without the failed requests' : `median ${msText(median)} · peak ${msText(peak)}`;
-    showTile(`${kind}-latency`, p99 ? msText(p99) : total ? 'none served' : 'unknown', note, state);
+    showTile(`${kind}-latency`, p99 ? msText(p99) : !total ? 'unknown' : isFailing ? 'none served' : 'idle', note, state);
   }
   const peak = drawChart('failures', [['var(--wrong)', frame => frame.total.failures]]);
   const silent = cluster.stores.filter(store => !frame?.stores[store.id]).length;
@@ -46,7 +46,7 @@ function showTiles() {
   showTile('failures', total ? rateText(total.failures) : 'unknown', note, state || (failed > .01 ? 'heals' : ''));
 
   const risk = cluster.regions_at_risk;
-  if (unavailable) showTile('risk', 'outage', `${number(unavailable)} already unavailable${risk ? `, ${number(risk)} at risk` : ''}`, 'wrong');
+  if (unavailable) showTile('risk', many(risk ?? 0, 'region'), `besides ${number(unavailable)} already unavailable`, 'wrong');
   else showTile('risk', risk === undefined ? 'unknown' : many(risk, 'region'), `of ${number(cluster.region_count)}`, risk ? 'heals' : '');
 }
 

@@ -36,7 +36,7 @@ function ascendingKey() {
 /** Each is a title and an explanation. */
 function findings(frame) {
   if (!frame) return [['', 'No store has reported its load in the last few seconds.']];
-  if (!served(frame.total)) return [['', frame.total.failures ? 'Every request is failing.' : 'No requests are being served.']];
+  if (!served(frame.total)) return [['', frame.total.failures ? 'Every request is failing.' : 'Idle: no client is sending requests. Try tinykv bench.']];
   const text = sample => shortened(sampleText(sample, cluster.regions), 60);
   const where = ({ key }) => {
     const region = regionOf(cluster.regions, key);

@@ -42,7 +42,9 @@ function boundTexts(region) {
   const bound = (key, open) => key.startsWith(prefix) && key !== prefix ? `"${keyText(key.slice(prefix.length))}"` : open;
   return [`from ${bound(decode(region.start_key), 'the start')}`, `to ${bound(decode(region.end_key), 'the end')}`];
 }
-const rangeText = region => boundTexts(region).join(' ');
+/** A region's keyspace and kind of keys, if it has a keyspace, and then its bounds. */
+const rangeTexts = region => [...(region.keyspace ? [`${region.keyspace}, ${kindOf(region)}`] : []), ...boundTexts(region)];
+const rangeText = region => rangeTexts(region).join(' ');
 
 /** A sampled key as its user wrote it, after the name of its keyspace. */
 function sampleText({ key, isTruncated }, regions) {

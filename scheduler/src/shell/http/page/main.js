@@ -203,7 +203,7 @@ async function showPicked() {
   if (!region && !store) return;
   const facts = region
     ? [...(region.keyspace ? [['keyspace', `${region.keyspace}, ${kindOf(region)} keys`]] : []),
-      ['range', rangeText(region)], ['size', `${size(mibOf(region))}, about ${many(region.keys, 'key')}`],
+      ['range', boundTexts(region).join(' ')], ['size', `${size(mibOf(region))}, about ${many(region.keys, 'key')}`],
       ['load', rateOf(region) ? `about ${load.regions[region.id].map(rounded).join(' reads and ')} writes per second` : 'none sampled'],
       ['leader', region.leader ? `${region.unavailable ? 'not serving; last on ' : ''}store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
     : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`],
@@ -213,7 +213,9 @@ async function showPicked() {
   fill('facts', ...list);
   fill('why', picked.why ?? '');
   const told = await get(`${leading}/why/${region ? 'region' : 'store'}/${(region ?? store).id}?forward`);
-  if (asked === picked && told) fill('why', picked.why = told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase()));
+  if (asked !== picked || !told) return;
+  const outage = region && cluster.unavailable_regions.includes(region.id) ? 'Unavailable. ' : '';
+  fill('why', picked.why = outage + told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase()));
 }
 
 /** Selects the first region that the search finds, and lists all of them. */

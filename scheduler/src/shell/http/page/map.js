@@ -132,7 +132,8 @@ const wholePixels = (x, y, w, h) => [Math.round(x), Math.round(y), Math.round(x 
 /** Writes a region's id into its cell, and its traffic and range if they fit. */
 function label({ region, is }, [x, y, w, h], colour, background) {
   const title = `${w > 120 ? 'Region ' : ''}${region.id}${is === 'full' && rateOf(region) && w > 70 ? ` · ${rateText(rateOf(region))}` : ''}`;
-  const range = w > 90 && h > 38 ? boundTexts(region).map(bound => shortened(bound, Math.floor((w - 10) / 6))) : [];
+  const lines = w > 90 && h > 38 ? rangeTexts(region).slice(0, Math.floor((h - 14) / 12)) : [];
+  const range = lines.map(line => shortened(line, Math.floor((w - 10) / 6)));
   [title, ...range].forEach((line, at) => {
     // Text is unreadable on stripes.
     if (is === 'lost' || is === 'striped') {
