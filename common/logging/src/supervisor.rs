@@ -37,11 +37,22 @@ pub fn started() {
     static NOTIFY: Once = Once::new();
     let Some(process) = PROCESS.get() else { return };
     NOTIFY.call_once(|| {
-        if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+        if let Err(error) = notify_ready() {
             let message = format!("cannot report the start to $NOTIFY_SOCKET: {error}; use Type=exec in the unit");
             report(process.name, process.format, Level::Warning, &message);
         }
     });
+}
+
+fn notify_ready() -> std::io::Result<()> {
+    // The library would take the name of an abstract socket for a path.
+    #[cfg(target_os = "linux")]
+    if let Some(name) = std::env::var("NOTIFY_SOCKET").ok().as_ref().and_then(|socket| socket.strip_prefix('@')) {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+        return UnixDatagram::unbound()?.send_to_addr(b"READY=1\n", &SocketAddr::from_abstract_name(name)?).map(drop);
+    }
+    sd_notify::notify(&[NotifyState::Ready])
 }
 
 /// Ends the process with code 1 if it still runs after its stop limit. Like a crash, that loses no acknowledged write.

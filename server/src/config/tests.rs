@@ -96,12 +96,14 @@ fn a_missing_file_is_named() {
 #[test]
 fn every_wrong_value_names_its_key() {
     type Change = fn(&mut Config);
-    let table: [(&str, Change); 43] = [
+    let table: [(&str, Change); 45] = [
         ("server.addr", |c| c.server.addr = "nonsense".into()),
         ("server.addr", |c| c.server.addr = "host:99999".into()),
         ("server.addr", |c| c.server.addr = "http://127.0.0.1:1".into()),
         ("server.advertise-addr", |c| c.server.addr = "0.0.0.0:20160".into()),
         ("server.labels", |c| drop(c.server.labels.insert("zone".into(), String::new()))),
+        ("server.labels", |c| drop(c.server.labels.insert("zone".into(), "a".repeat(257)))),
+        ("server.labels", |c| c.server.labels.extend((0..65).map(|n| (n.to_string(), "a".into())))),
         ("server.status-addr", |c| c.server.status_addr = c.server.addr.clone()),
         ("server.grpc-threads", |c| c.server.grpc_threads = 0),
         ("server.grpc-concurrent-streams", |c| c.server.grpc_concurrent_streams = 0),

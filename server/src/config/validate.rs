@@ -59,6 +59,14 @@ impl Config {
                 &format!("the label `{key}` has an empty name or value; write for example zone = \"a\""),
             );
         }
+        // The scheduler would reject these only after the store has created its data directory.
+        let is_long = |(key, value): (&String, &String)| key.len().max(value.len()) > 256;
+        if server.labels.len() > 64 || server.labels.iter().any(is_long) {
+            return wrong(
+                "server.labels",
+                "a store has at most 64 labels, each with a name and value of up to 256 bytes",
+            );
+        }
         range("server.grpc-threads", server.grpc_threads as u64, 1, 1024)?;
         range("server.grpc-concurrent-streams", u64::from(server.grpc_concurrent_streams), 1, 1 << 20)?;
         size("server.grpc-max-message-size", server.grpc_max_message_size, MIN_MESSAGE, 1 << 30)?;
