@@ -53,6 +53,7 @@ pub use output::{Cell, Output, print_pairs};
 #[cfg(feature = "rocksdb")]
 pub use recover::rebuild_scheduler;
 pub use regions::SplitAt;
+pub use schedule::setting_names;
 #[cfg(feature = "rocksdb")]
 pub use stopped::StoppedStore;
 pub use storage::text::escape;
@@ -85,6 +86,7 @@ pub struct Ctl {
     pub(crate) client: Client,
     /// The id and name of the keyspace that was opened by name.
     opened_keyspace: Option<(u32, String)>,
+    is_long_job: bool,
 }
 
 impl Ctl {
@@ -119,7 +121,13 @@ impl Ctl {
         // A call needs several round trips, and connecting has measured one.
         let timeout = timeout.unwrap_or(STEP_TIMEOUT + 4 * began.elapsed());
         let client = Client::with_scheduler(scheduler.clone(), security.clone(), timeout);
-        Ok(Self { scheduler, security, client, opened_keyspace: None })
+        Ok(Self { scheduler, security, client, opened_keyspace: None, is_long_job: false })
+    }
+
+    /// A connection whose commands outlast the restart of any member. See [`Client::for_long_job`].
+    #[must_use]
+    pub fn for_long_job(self) -> Self {
+        Self { client: self.client.for_long_job(), is_long_job: true, ..self }
     }
 
     /// Cluster, stores and regions on one page, with expiring certificates, mixed versions and the last backups.

@@ -10,7 +10,7 @@ pub(crate) fn scheduler_failure(error: &client::Error) -> String {
 /// Describes a failed call to the stores.
 pub(crate) fn call_failure(error: CallError) -> String {
     match error {
-        CallError::TimedOut { spent, last } => timed_out(&format!("Backoff: {spent}. Last response: {last}")),
+        CallError::TimedOut { last, .. } => timed_out(&last),
         CallError::Refused(reason) => format!("store: {reason}"),
         error => format!("store: {error}"),
     }
@@ -19,8 +19,8 @@ pub(crate) fn call_failure(error: CallError) -> String {
 /// Describes a timeout, given the result of the `last` attempt.
 pub(crate) fn timed_out(last: &str) -> String {
     format!(
-        "the request timed out. {last}. Check `tinykv-ctl status` for stores and leaders, `txn lock list` for locks, \
-         and `gc status` for an interrupted flashback"
+        "the request timed out: {last}. Check `tinykv-ctl health` for an outage, `txn lock list` for locks, and \
+         `gc status` for an interrupted flashback"
     )
 }
 
@@ -32,6 +32,9 @@ fn remedy(error: &client::Error) -> &'static str {
         }
         client::Error::Unreachable { causes, .. } if causes.contains("received fatal alert") => {
             "; the scheduler has rejected the certificate given by --cert-path, and its log says why"
+        }
+        client::Error::Unreachable { causes } if causes.starts_with("127.0.0.1:") => {
+            "; check that a scheduler is running at the address given by --scheduler. `tinykv up` starts a local cluster"
         }
         client::Error::Unreachable { .. } => "; check that a scheduler is running at the address given by --scheduler",
         client::Error::NoLeader { .. } => "; a majority of the schedulers must be running: start those that are down",

@@ -109,7 +109,7 @@ pub fn check(key: &[u8], keyspace: Option<u32>, exact_splits: bool) -> Result<()
 
 /// Why raw keys with a common prefix stay in one region, and the remedy.
 pub const EXACT_SPLITS_ARE_OFF: &str = "exact raw splits are off, so raw keys that share their first eight bytes stay \
-    in one region; once all members are upgraded, allow them with `tinykv-ctl scheduler set exact-raw-splits on` \
+    in one region; allow them with `tinykv-ctl scheduler set exact-raw-splits on` \
     (official transactional clients cannot scan across such a boundary)";
 
 #[cfg(test)]

@@ -48,9 +48,13 @@ struct Flags {
     #[arg(long, global = true, value_name = "TIME", num_args = 0..=1, default_missing_value = "2")]
     #[arg(require_equals = true, value_parser = durations::interval)]
     watch: Option<u64>,
-    /// The limit for connecting, and for each call with its retries [default: 5s, and longer on a slow link or disk].
+    /// The limit for connecting, and for each call with its retries [default: 5s, and longer on a slow link or disk; 1m
+    /// in a long job, such as `gc run`].
     #[arg(long, global = true, value_name = "TIME", value_parser = durations::timeout)]
     timeout: Option<u64>,
+    /// Exit with 4 instead of 1 if a change may or may not have been applied.
+    #[arg(long, global = true)]
+    detailed_exit_code: bool,
     #[command(flatten)]
     certificates: CertificateFlags,
     #[command(subcommand)]
@@ -134,6 +138,25 @@ impl Command {
         }
     }
 
+    /// Whether it walks over many regions or waits for a copy, and so should outlast a member's restart.
+    fn is_long_job(&self) -> bool {
+        use regions::Command::{AddPeer, Check, Merge, MovePeer};
+        match self {
+            Self::Region(command) => {
+                matches!(command, Check { id: None, .. } | Merge { .. } | AddPeer { .. } | MovePeer { .. })
+            }
+            Self::Txn(command) => matches!(command, keys::Txn::Flashback(_)),
+            Self::Gc(command) => matches!(command, keys::Gc::Run { .. }),
+            _ => false,
+        }
+    }
+
+    /// Whether it may have changed something before this error. A flashback is not atomic.
+    fn may_have_applied(&self, error: &ctl::Error) -> bool {
+        let is_interrupted_flashback = matches!(self, Self::Txn(keys::Txn::Flashback(_))) && error.is_retryable();
+        !self.only_looks() && (error.is_undetermined() || is_interrupted_flashback)
+    }
+
     /// Whether `--keyspace` changes what it does.
     fn takes_keyspace(&self) -> bool {
         use regions::Command::{Find, List, Split};
@@ -191,6 +214,7 @@ async fn run(flags: Flags) -> ExitCode {
         keyspace: flags.keyspace,
         note: None,
         timeout: flags.timeout.map(Duration::from_secs),
+        is_long_job: flags.command.is_long_job(),
         connected: None,
         has_failed: false,
         status_health: None,
@@ -206,6 +230,9 @@ async fn run(flags: Flags) -> ExitCode {
             },
             Ok(Some(output)) => (output.to_text(), verdict),
             Ok(None) => (if flags.json { "null\n" } else { "" }.to_owned(), ExitCode::FAILURE),
+            Err(error) if flags.detailed_exit_code && flags.command.may_have_applied(error) => {
+                (String::new(), ExitCode::from(program::EXIT_UNDETERMINED))
+            }
             Err(_) => (String::new(), ExitCode::FAILURE),
         };
         if flags.watch.is_some() && io::stdout().is_terminal() {
@@ -233,6 +260,7 @@ struct Cluster {
     /// Set by a failure to connect: where the addresses and certificates came from.
     note: Option<String>,
     timeout: Option<Duration>,
+    is_long_job: bool,
     connected: Option<Ctl>,
     /// Set by a command whose output describes a failure, for the exit code.
     has_failed: bool,
@@ -252,6 +280,7 @@ impl Cluster {
             let schedulers = self.target.schedulers.clone();
             let ctl = match self.timeout {
                 Some(timeout) => Ctl::connect_with_timeout(schedulers, &settings, timeout).await,
+                None if self.is_long_job => Ctl::connect(schedulers, &settings).await.map(Ctl::for_long_job),
                 None => Ctl::connect(schedulers, &settings).await,
             };
             let ctl = ctl.inspect_err(|_| self.note = self.target.note())?;

@@ -4,6 +4,8 @@ use clap::{ArgGroup, Subcommand};
 use server::config::ByteSize;
 use server::ctl::{Ctl, MIN_CHECK_RATE, Order, Output, Result, SplitAt, unescape};
 
+const TAKEN_AS_RAW: &str = "the key is taken as a raw key";
+
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
     /// Lists the regions with their epoch (conf_ver/version), leader, size, stores, keyspace and range.
@@ -13,9 +15,12 @@ pub enum Command {
     /// Shows the region that holds KEY, whether or not the key exists.
     Find {
         key: String,
-        /// Treat KEY as a transactional key instead of a raw key.
+        /// Treat KEY as a transactional key, such as `tinykv put` writes, instead of a raw key.
         #[arg(long)]
         txn: bool,
+        /// Treat KEY as a raw key, which is the default, without a note.
+        #[arg(long, conflicts_with = "txn")]
+        raw: bool,
     },
     /// Splits a region at KEY, which becomes the start of the right-hand region, or into halves.
     #[command(group = ArgGroup::new("where").required(true))]
@@ -23,9 +28,12 @@ pub enum Command {
         /// The split key. Outside a keyspace, a raw key of more than eight bytes needs exact-raw-splits.
         #[arg(group = "where")]
         key: Option<String>,
-        /// Treat KEY as a transactional key instead of a raw key.
+        /// Treat KEY as a transactional key, such as `tinykv put` writes, instead of a raw key.
         #[arg(long, requires = "key")]
         txn: bool,
+        /// Treat KEY as a raw key, which is the default, without a note.
+        #[arg(long, requires = "key", conflicts_with = "txn")]
+        raw: bool,
         /// Split this region into halves by size.
         #[arg(long, group = "where", value_name = "ID")]
         middle_of: Option<u64>,
@@ -88,9 +96,19 @@ impl Command {
             }
             Self::List => ctl.regions().await,
             Self::Show { id } => ctl.region(id).await,
-            Self::Find { key, txn: false } => ctl.region_of_raw_key(&unescape(&key)?).await,
-            Self::Find { key, txn: true } => ctl.region_of_txn_key(&unescape(&key)?).await,
-            Self::Split { key, txn, middle_of } => {
+            Self::Find { key, txn: true, .. } => ctl.region_of_txn_key(&unescape(&key)?).await,
+            Self::Find { key, raw, .. } => {
+                let key = unescape(&key)?;
+                let region = ctl.region_of_raw_key(&key).await?;
+                if !raw && let Some(id) = ctl.other_region_of_txn_key(&key).await {
+                    eprintln!("note: {TAKEN_AS_RAW}; the transactional key is in region {id}, which --txn shows");
+                }
+                Ok(region)
+            }
+            Self::Split { key, txn, raw, middle_of } => {
+                if key.is_some() && !txn && !raw {
+                    eprintln!("note: {TAKEN_AS_RAW}; for a transactional key, such as `tinykv put` writes, pass --txn");
+                }
                 let at = match (key, middle_of) {
                     (Some(key), _) if txn => SplitAt::Transactional(unescape(&key)?),
                     (Some(key), _) => SplitAt::Raw(unescape(&key)?),

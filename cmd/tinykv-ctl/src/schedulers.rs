@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use server::ctl::{Output, Result, rebuild_scheduler};
+use server::ctl::{Output, Result, rebuild_scheduler, setting_names};
 
 use crate::Cluster;
 use crate::can_stop::Wait;
@@ -19,6 +19,7 @@ pub enum Command {
     /// Shows the dynamic settings.
     Settings,
     /// Changes a dynamic setting, for example: set balance-regions off.
+    #[command(after_help = format!("Settings, which `scheduler settings` describes:\n  {}", setting_names().join("\n  ")))]
     Set { name: String, value: String },
     /// Lists and removes members of the schedulers' Raft group.
     #[command(subcommand)]

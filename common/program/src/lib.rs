@@ -34,6 +34,9 @@ pub use target::{ENVIRONMENT_HELP, Target};
 pub const MANUAL_HELP: &str = "Alerts and errors cite the manual as docs/PAGE. The packages install it in \
     share/doc/tinykv/docs beside this program's bin directory, such as /usr/share/doc/tinykv/docs.";
 
+/// A tool's exit code under `--detailed-exit-code`, if a write may or may not have been applied.
+pub const EXIT_UNDETERMINED: u8 = 4;
+
 static VERSION: OnceLock<String> = OnceLock::new();
 
 /// The version of this process, with its commit if that is known: `0.1.2 (2ce9afa)`.

@@ -55,9 +55,7 @@ pub enum Error {
 impl From<client::CallError> for Error {
     fn from(error: client::CallError) -> Self {
         match error {
-            client::CallError::TimedOut { spent, last } => {
-                Self::Unavailable { tries: 1, last: format!("Backoff: {spent}. Last response: {last}") }
-            }
+            client::CallError::TimedOut { last, .. } => Self::Unavailable { tries: 1, last },
             client::CallError::Refused(reason) => Self::Refused(reason),
             error => Self::Refused(error.to_string()),
         }
@@ -65,6 +63,28 @@ impl From<client::CallError> for Error {
 }
 
 impl Error {
+    /// The error of an atomic write. A timeout alone does not say that nothing was written.
+    pub(super) fn of_write(error: client::CallError) -> Self {
+        match error.into() {
+            Self::Unavailable { tries, last } => {
+                Self::Unavailable { tries, last: last + "; the write was not applied" }
+            }
+            error => error,
+        }
+    }
+
+    /// Whether a command that has failed so may still have changed something.
+    pub fn is_undetermined(&self) -> bool {
+        match self {
+            Self::Refused(reason) => reason.starts_with("result undetermined"),
+            Self::Scheduler(
+                error @ (client::Error::Timeout { .. } | client::Error::Status { .. } | client::Error::Refused { .. }),
+            ) => error.is_retryable(),
+            Self::NotDone { how, .. } => how.starts_with("still running"),
+            _ => false,
+        }
+    }
+
     /// Whether the same command may succeed later.
     pub fn is_retryable(&self) -> bool {
         match self {

@@ -111,10 +111,14 @@ impl Output {
             Self::Facts(facts) => {
                 let mut table = Table::new();
                 table.load_style(presets::NOTHING);
-                table.add_rows(facts.iter().map(|(name, cell)| [*name, &cell.text]));
+                table.add_rows(facts.iter().map(|(name, cell)| [(*name).to_owned(), without_controls(&cell.text)]));
                 lines(&table)
             }
-            Self::Words(text, _) => format!("{text}\n"),
+            Self::Words(text, _) => {
+                let lines =
+                    text.split('\n').map(|line| Vec::from_iter(line.split('\t').map(without_controls)).join("\t"));
+                lines.map(|line| line + "\n").collect()
+            }
             Self::Page(parts) => {
                 let parts: Vec<String> = parts.iter().map(|(_, part)| part.to_text()).collect();
                 parts.join("\n")
@@ -133,7 +137,7 @@ impl List {
     fn to_text(&self) -> String {
         let mut table = Table::new();
         table.load_style(presets::NOTHING).set_header(self.headings.iter().map(|name| name.to_uppercase()));
-        table.add_rows(self.rows.iter().map(|row| row.iter().map(|cell| &cell.text)));
+        table.add_rows(self.rows.iter().map(|row| row.iter().map(|cell| without_controls(&cell.text))));
         for (at, column) in table.column_iter_mut().enumerate() {
             if self.rows.iter().all(|row| row.get(at).is_some_and(|cell| cell.value.is_number())) {
                 column.set_cell_alignment(CellAlignment::Right);
@@ -150,6 +154,19 @@ pub fn print_pairs(pairs: &[KvPair], keys_only: bool) -> String {
         false => format!("{}\t{}\n", escape(&pair.key), escape(&pair.value)),
     };
     pairs.iter().map(line).collect()
+}
+
+/// Any client can choose a label or the name of a safe point, which must not control the operator's terminal.
+fn without_controls(text: &str) -> String {
+    let spell = |character: char| match character != ' ' && program::is_invisible(character) {
+        true => escape(character.encode_utf8(&mut [0; 4]).as_bytes()),
+        false => character.to_string(),
+    };
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        text.to_owned()
+    } else {
+        text.chars().map(spell).collect()
+    }
 }
 
 fn lines(table: &Table) -> String {

@@ -20,7 +20,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`].
     pub async fn put(&self, key: Bytes, value: Bytes, ttl: u64) -> Result<()> {
-        Ok(self.client().await?.raw().put_with_ttl(key, value, ttl).await?)
+        self.client().await?.raw().put_with_ttl(key, value, ttl).await.map_err(Error::of_write)
     }
 
     /// Removes `key`.
@@ -28,7 +28,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`].
     pub async fn delete(&self, key: Bytes) -> Result<()> {
-        Ok(self.client().await?.raw().delete(key).await?)
+        self.client().await?.raw().delete(key).await.map_err(Error::of_write)
     }
 
     /// Up to `limit` pairs of `[start, end)` ("" = unbounded), region by region.

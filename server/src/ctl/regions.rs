@@ -108,7 +108,18 @@ impl Ctl {
         self.region_of(Mode::Txn, key).await
     }
 
+    /// The region of a transactional key, if the raw key with the same bytes is known to be in another.
+    pub async fn other_region_of_txn_key(&self, key: &[u8]) -> Option<u64> {
+        let id_of = async |mode| Some(self.locate(mode, key).await.ok()?.region?.id);
+        let (raw, txn) = (id_of(Mode::Raw).await?, id_of(Mode::Txn).await?);
+        (raw != txn).then_some(txn)
+    }
+
     async fn region_of(&self, mode: Mode, key: &[u8]) -> Result<Output> {
+        self.describe_region(self.locate(mode, key).await?).await
+    }
+
+    async fn locate(&self, mode: Mode, key: &[u8]) -> Result<pdpb::Region> {
         let start = match (self.client.keyspace_id(), mode) {
             (Some(id), _) => encode_bytes(&[&mode.prefix(id)[..], key].concat()),
             (None, Mode::Txn) => encode_bytes(key),
@@ -116,7 +127,7 @@ impl Ctl {
         };
         let found = self.scan_regions(&start, &[&start[..], &[0]].concat()).await?.pop();
         let reason = "the scheduler knows no region for this key yet; try again, or check `tinykv-ctl status`";
-        self.describe_region(found.ok_or_else(|| Error::Setting(reason.to_owned()))?).await
+        found.ok_or_else(|| Error::Setting(reason.to_owned()))
     }
 
     async fn describe_region(&self, known: pdpb::Region) -> Result<Output> {

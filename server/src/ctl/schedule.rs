@@ -218,6 +218,12 @@ impl Ctl {
     }
 }
 
+/// The names that [`Ctl::set_schedule`] takes.
+pub fn setting_names() -> Vec<&'static str> {
+    let own = settings(&mut Schedule::default()).map(|(name, ..)| name);
+    [&own[..], &[EXACT_SPLITS, MAX_REPLICAS], &merge_names()].concat()
+}
+
 fn merge_names() -> [&'static str; 4] {
     merges::settings(&mut MergeSettings::default()).map(|(name, ..)| name)
 }
@@ -225,9 +231,8 @@ fn merge_names() -> [&'static str; 4] {
 fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<()> {
     let name = RENAMED.into_iter().find(|(_, former)| *former == name).map_or(name, |(current, _)| current);
     let mut all = settings(schedule);
-    let names = all.each_ref().map(|(name, ..)| *name).join(", ");
     let Some((_, setting, _)) = all.iter_mut().find(|(known, ..)| *known == name) else {
-        let names = format!("{names}, {EXACT_SPLITS}, {MAX_REPLICAS}, {}", merge_names().join(", "));
+        let names = setting_names().join(", ");
         return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}")));
     };
     setting.assign(name, value)

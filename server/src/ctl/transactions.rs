@@ -46,8 +46,8 @@ impl Ctl {
     /// As [`Ctl::txn_get`].
     pub async fn txn_put(&self, key: Bytes, value: Bytes) -> Result<u64> {
         let mut txn = self.client().await?.transactions().begin(TWO_PHASES).await?;
-        txn.put(key, value).await?;
-        Ok(txn.commit().await?)
+        txn.put(key, value).await.map_err(Error::of_write)?;
+        txn.commit().await.map_err(Error::of_write)
     }
 
     /// Deletes a key, whether or not it exists, in a transaction of its own. Returns the commit timestamp.
@@ -56,8 +56,8 @@ impl Ctl {
     /// As [`Ctl::txn_get`].
     pub async fn txn_delete(&self, key: Bytes) -> Result<u64> {
         let mut txn = self.client().await?.transactions().begin(TWO_PHASES).await?;
-        txn.delete(key).await?;
-        Ok(txn.commit().await?)
+        txn.delete(key).await.map_err(Error::of_write)?;
+        txn.commit().await.map_err(Error::of_write)
     }
 
     /// Up to `limit` pairs of `[start, end)` ("" = unbounded), all as of one moment.

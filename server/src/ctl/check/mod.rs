@@ -24,6 +24,8 @@ use super::{Ctl, Error, Result};
 
 /// How long a region is retried after its first attempt, to outlast an election, a merge or a snapshot.
 const RETRY_TIME: Duration = Duration::from_secs(8);
+/// The same in a long job, to outlast the restart of a store too.
+const JOB_RETRY_TIME: Duration = Duration::from_secs(45);
 /// Waiting for a replica that has just been added or removed can use up that time.
 const MIN_ATTEMPTS: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -102,7 +104,7 @@ struct Checker<'a> {
 impl Checker<'_> {
     async fn check(&mut self, target: &Target) -> Result<Attempt> {
         let mut attempt = self.attempt(target).await?;
-        let deadline = Instant::now() + RETRY_TIME;
+        let deadline = Instant::now() + if self.ctl.is_long_job { JOB_RETRY_TIME } else { RETRY_TIME };
         for attempts in 1.. {
             let missing = attempt.stores_without_digest();
             let is_expected = !missing.is_empty() && missing.is_subset(&self.failing);
@@ -142,7 +144,7 @@ impl Checker<'_> {
     }
 
     async fn compare_replicas(&self, region: &Region, leader: Peer) -> Result<Attempt> {
-        let check_id = self.ctl.now().await?;
+        let check_id = self.ctl.client.transactions().snapshot().await?.ts();
         let request = |peer: &Peer| CheckRequest {
             cluster_id: self.ctl.scheduler.cluster_id(),
             region_id: region.id,
@@ -173,7 +175,10 @@ impl Checker<'_> {
                 self.stores.skip(peer.store_id).await;
             }
         }
-        let has_transient = digests.iter().any(|digest| digest.as_ref().is_err_and(is_transient));
+        let may_restart =
+            |status: &Status| self.ctl.is_long_job && matches!(status.code(), Code::Unavailable | Code::Unknown);
+        let has_transient =
+            digests.iter().any(|digest| digest.as_ref().is_err_and(|it| is_transient(it) || may_restart(it)));
         let results =
             region.peers.iter().zip(digests).map(|(peer, digest)| (peer.id, digest.map_err(|it| reason(&it))));
         let comparison = compare(region, &BTreeMap::from_iter(results));
