@@ -1,17 +1,19 @@
 //! Reads a JSON array of pairs, compact or pretty-printed.
 //!
 //! An array may be one line of any length, so the import's thread streams it into a temporary file of JSON lines.
-//! Invariants: memory depends on the largest element, and the pairs do not depend on the indentation.
+//! Invariants: memory depends on the largest element, up to the limit of a row, and the pairs do not depend on the
+//! indentation.
 
+use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufWriter, Read, Write};
 
 use serde::de::{Deserializer, Error as _, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::json::below_comments;
+use super::json::{ItemReader, below_comments};
 use super::options::ReadOptions;
-use super::source::Source;
+use super::source::{MAX_ROW_BYTES, Source};
 use super::{Format, pair_count, truncation};
 use crate::error::{Error, Result};
 
@@ -36,15 +38,21 @@ fn is_one_json_value(source: &Source, options: &ReadOptions, may_be_cut: bool) -
 
 /// The elements of `source` as JSON lines.
 pub fn flatten(source: &Source, options: &ReadOptions) -> Result<Source> {
-    let mut parser = serde_json::Deserializer::from_reader(below_comments(source, options)?);
+    let taken = &Cell::new(0);
+    let mut parser =
+        serde_json::Deserializer::from_reader(ItemReader { text: below_comments(source, options)?, taken });
     let (mut outcome, mut elements) = (Ok(()), 0);
     let lines = source.derive(|file| {
-        let mut copier = Copier { out: BufWriter::new(file), failure: None, elements: &mut elements };
+        let mut copier = Copier { out: BufWriter::new(file), failure: None, elements: &mut elements, taken };
         outcome = parser.deserialize_seq(&mut copier).and_then(|()| parser.end());
         copier.failure.map_or_else(|| copier.out.flush(), Err)
     })?;
     outcome.map_err(|error| {
-        let remedy = if error.is_eof() { truncation::REMEDY } else { "expected one valid JSON array" };
+        let remedy = match error.is_eof() {
+            true => truncation::REMEDY,
+            false if taken.get() > MAX_ROW_BYTES => "split its value over several keys",
+            false => "expected one valid JSON array",
+        };
         Error::Usage(format!("{}: {error}, after {}; {remedy}", source.name.display(), pair_count(elements)))
     })?;
     source.check_unchanged()?;
@@ -57,6 +65,7 @@ struct Copier<'a, W> {
     /// A failure to write, which is no fault of the input.
     failure: Option<io::Error>,
     elements: &'a mut u64,
+    taken: &'a Cell<usize>,
 }
 
 impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
@@ -73,6 +82,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
                 A::Error::custom("cannot write")
             })?;
             *self.elements += 1;
+            self.taken.set(0);
         }
         Ok(())
     }

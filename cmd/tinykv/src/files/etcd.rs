@@ -1,10 +1,11 @@
 //! Reads the output of `etcdctl get -w json`: any number of responses, or of the objects in their `kvs`.
 //!
 //! A response is one line of any length, so it is streamed into a temporary file of JSON lines with one pair each.
-//! Invariant: memory depends on the largest pair, not on the response.
+//! Invariant: memory depends on the largest pair, up to the limit of a row, and not on the response.
 //!
 //! A missing value is empty. Pairs without revisions are not detected as etcd's, but `--format etcd` reads them too.
 
+use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufRead, BufWriter, Read, Write};
 
@@ -13,9 +14,9 @@ use bytes::Bytes;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value, json};
 
-use super::json::below_comments;
+use super::json::{ItemReader, below_comments};
 use super::options::{Nulls, ReadOptions};
-use super::source::Source;
+use super::source::{MAX_ROW_BYTES, Source};
 use super::{excerpt, pair_count, truncation};
 use crate::error::{Error, Result};
 
@@ -71,13 +72,16 @@ pub fn flatten(
 ) -> Result<Source> {
     let refused = |reason: &str| Error::Usage(format!("{}: {reason}", source.name.display()));
     let (mut text, mut found) = (below_comments(source, options)?, Found::default());
-    let mut outcome = Ok(());
+    let (mut outcome, taken) = (Ok(()), &Cell::new(0));
     let pairs = source.derive(|file| {
-        let mut copier = Copier { out: BufWriter::new(file), failure: None, found: &mut found };
+        let mut copier = Copier { out: BufWriter::new(file), failure: None, found: &mut found, taken };
         outcome = copier.copy_all(&mut text);
         copier.failure.map_or_else(|| copier.out.flush(), Err)
     })?;
     outcome.map_err(|error| {
+        if taken.get() > MAX_ROW_BYTES {
+            return refused(&format!("{error}, after {}; split its value over several keys", pair_count(found.pairs)));
+        }
         let expected = "expected the whole output of `etcdctl get -w json`";
         let remedy = if error.is_eof() { truncation::REMEDY } else { "--format names another format" };
         refused(&format!("{error}, after {}; {expected}; {remedy}", pair_count(found.pairs)))
@@ -151,11 +155,12 @@ struct Copier<'a, W> {
     /// A failure to write, which is no fault of the input.
     failure: Option<io::Error>,
     found: &'a mut Found,
+    taken: &'a Cell<usize>,
 }
 
 impl<W: Write> Copier<'_, W> {
     fn copy_all(&mut self, text: impl BufRead) -> serde_json::Result<()> {
-        let mut parser = serde_json::Deserializer::from_reader(text);
+        let mut parser = serde_json::Deserializer::from_reader(ItemReader { text, taken: self.taken });
         // `end` consumes only white space, and reports a syntax error if another value follows.
         loop {
             match parser.end() {
@@ -208,6 +213,7 @@ impl<'de, W: Write> Visitor<'de> for &mut Copier<'_, W> {
                 pair_field = Some(name);
             }
         }
+        self.taken.set(0);
         match (key, pair_field) {
             (Some(key), _) => {
                 self.found.pairs += 1;

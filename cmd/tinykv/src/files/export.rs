@@ -49,6 +49,10 @@ pub struct Export {
     /// The format. By default it follows from the file name, and is jsonl for standard output.
     #[arg(long, value_enum, ignore_case = true)]
     format: Option<Format>,
+    /// In a table, also escape one character of each number, date or boolean that a spreadsheet would convert, such
+    /// as 007. Formulas are always escaped.
+    #[arg(long)]
+    spreadsheet: bool,
     /// Continue through transactional range deletions. The export may then lack any part of the data that they delete.
     #[arg(long)]
     allow_range_deletions: bool,
@@ -68,7 +72,9 @@ impl Export {
             Some(prefix) => (prefix.to_vec(), end_of_prefix(prefix).map(Vec::from)),
             None => key_range(&self.from, self.to.as_deref())?,
         };
-        let job = Job { dataset: Dataset::of(client, self.raw), format, from, to };
+        // JSON Lines has one spelling, so any part of it can be resumed.
+        let is_for_spreadsheet = self.spreadsheet || format == Format::Jsonl;
+        let job = Job { dataset: Dataset::of(client, self.raw), format, from, to, is_for_spreadsheet };
         if is_stream { ignore_closed_pipe(self.print(client, &job).await) } else { self.save(client, &job).await }
     }
 
@@ -84,13 +90,15 @@ impl Export {
     }
 
     async fn print(&self, client: &Client, job: &Job) -> Result<()> {
-        let (mut stream, mut count) = (Stream::new(std::io::stdout(), job.spelling(), LOOKAHEAD_BYTES), 0);
+        let (mut stream, mut count, mut escaped_cells) =
+            (Stream::new(std::io::stdout(), job.spelling(), LOOKAHEAD_BYTES), 0, 0);
         let failed = at(Path::new("standard output"));
         let hold = if self.raw { None } else { Some(hold_new_snapshot(client, self.guarded(job)).await?) };
         let watch = self.watch(client, job, hold.as_ref());
         let scanned = scan(client, job, None, hold.as_ref(), |entries| {
             count += entries.len() as u64;
-            stream.append(entries).map_err(&failed)
+            escaped_cells += stream.append(entries).map_err(&failed)?;
+            Ok(())
         })
         .await
         .and_then(|()| stream.finish().map_err(&failed));
@@ -99,6 +107,7 @@ impl Export {
         if is_torn(watch).await? {
             return Err(Error::Usage(format!("{TORN}. Discard the output, and run the command again")));
         }
+        note_escapes(escaped_cells);
         eprintln!("exported {}", pair_count(count));
         Ok(())
     }
@@ -124,12 +133,22 @@ impl Export {
             let name = self.file.display();
             return Err(Error::Usage(format!("{TORN}. {name} was not written; run the command again to start over")));
         }
-        let count = part.content.pairs;
+        let (count, escaped_cells) = (part.content.pairs, part.content.escaped_cells);
         part.finish(&self.file)?;
         release(hold).await;
         bar.finish_and_clear();
+        note_escapes(escaped_cells);
         println!("exported {} to {}", pair_count(count), self.file.display());
         Ok(())
+    }
+}
+
+fn note_escapes(cells: u64) {
+    if cells > 0 {
+        let cells = if cells == 1 { "1 cell has".to_owned() } else { format!("{cells} cells have") };
+        eprintln!(
+            "note: {cells} escapes (\\xNN or \\\\), which `tinykv import` decodes and other programs read as text"
+        );
     }
 }
 

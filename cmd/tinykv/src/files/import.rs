@@ -243,9 +243,9 @@ fn next_batch(entries: &mut Entries) -> Result<Vec<Entry>> {
 
 fn print_pairs(plan: &Plan) -> Result<()> {
     let (mut entries, mut out) = (plan.entries(), BufWriter::new(std::io::stdout().lock()));
-    let (spelling, failed) = (Spelling { format: Format::Jsonl, has_expiry: true }, at(Path::new("standard output")));
+    let (spelling, failed) = (Spelling::new(Format::Jsonl, true), at(Path::new("standard output")));
     while let Some(entry) = entries.read()? {
-        out.write_all(spelling.lines(&[entry]).0.as_bytes()).map_err(&failed)?;
+        out.write_all(spelling.lines(&[entry]).text.as_bytes()).map_err(&failed)?;
     }
     out.flush().map_err(failed)
 }

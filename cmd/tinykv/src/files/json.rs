@@ -1,7 +1,8 @@
 //! Reads a row from a line of JSON. A value that is not a string keeps its exact text.
 
+use std::cell::Cell;
 use std::fmt;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -9,7 +10,7 @@ use serde_json::value::RawValue;
 use super::layout::is_same_name;
 use super::options::ReadOptions;
 use super::rows::Row;
-use super::source::Source;
+use super::source::{MAX_ROW_BYTES, Source};
 use super::{EXPIRES_AT, at, excerpt};
 use crate::error::Result;
 
@@ -62,6 +63,21 @@ pub fn below_comments<'a>(source: &'a Source, options: &ReadOptions) -> Result<i
         text.skip_until(b'\n').map_err(at(&source.name))?;
     }
     Ok(text)
+}
+
+/// The input of a parser that holds one item at a time. The parser's visitor resets `taken` after each.
+pub struct ItemReader<'a, R> {
+    pub text: R,
+    pub taken: &'a Cell<usize>,
+}
+
+impl<R: Read> Read for ItemReader<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.taken.get() > MAX_ROW_BYTES {
+            return Err(io::Error::other(format!("an item is longer than the limit of {} MiB", MAX_ROW_BYTES >> 20)));
+        }
+        self.text.read(buffer).inspect(|length| self.taken.update(|taken| taken + length))
+    }
 }
 
 /// The row on a line, or `None` for a blank line or a skipped null.

@@ -41,6 +41,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::export::Export;
 pub use self::import::Import;
+pub use self::source::MAX_ROW_BYTES;
 use crate::error::{Error, Result};
 
 /// The name of the column or field with a raw pair's expiry.

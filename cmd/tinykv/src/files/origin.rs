@@ -31,7 +31,7 @@ pub fn export_syntax(source: &Source, format: Format, options: &ReadOptions) -> 
     }
     let mut lines = source.lines(0);
     let first = lines.read()?.map_or("", |(_, line)| line);
-    let spellings = [false, true].map(|has_expiry| Spelling { format, has_expiry });
+    let spellings = [false, true].map(|has_expiry| Spelling::new(format, has_expiry));
     let mut headers = spellings.into_iter().flat_map(|each| [(each, each.header()), (each, each.marked_header())]);
     let Some((spelling, header)) = headers.find(|(_, header)| first.starts_with(header)) else { return Ok(None) };
     if options.delimiter.is_some_and(|delimiter| delimiter != spelling.delimiter()) {

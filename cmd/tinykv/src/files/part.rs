@@ -12,7 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::progress::{self, Dataset};
-use super::spelling::Spelling;
+use super::spelling::{Lines, Spelling};
 use super::{Entry, Format, at};
 use crate::error::{Error, Result};
 
@@ -23,11 +23,17 @@ pub struct Job {
     pub format: Format,
     pub from: Vec<u8>,
     pub to: Option<Vec<u8>>,
+    #[serde(default = "as_in_earlier_releases")]
+    pub is_for_spreadsheet: bool,
+}
+
+fn as_in_earlier_releases() -> bool {
+    true
 }
 
 impl Job {
     pub fn spelling(&self) -> Spelling {
-        Spelling { format: self.format, has_expiry: self.dataset.is_raw }
+        Spelling { format: self.format, has_expiry: self.dataset.is_raw, is_for_spreadsheet: self.is_for_spreadsheet }
     }
 }
 
@@ -45,6 +51,8 @@ pub struct Content {
     /// Whether an import could not tell that the backslashes of some row are escapes.
     #[serde(default)]
     needs_mark: bool,
+    #[serde(default)]
+    pub escaped_cells: u64,
 }
 
 /// An open and locked part.
@@ -108,7 +116,7 @@ impl Part {
     /// Appends pairs, and records the progress.
     pub fn append(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(last) = entries.last() else { return Ok(()) };
-        let (text, needs_mark) = self.job.spelling().lines(entries);
+        let Lines { text, needs_mark, escaped_cells } = self.job.spelling().lines(entries);
         self.file.write_all(text.as_bytes()).map_err(at(&self.path))?;
         self.digest.write(text.as_bytes());
         let content = &mut self.content;
@@ -118,6 +126,7 @@ impl Part {
         content.checksum = self.digest.sum64();
         content.has_expiry |= entries.iter().any(|entry| entry.expires_at.is_some());
         content.needs_mark |= needs_mark;
+        content.escaped_cells += escaped_cells;
         content.has_unicode |= !text.is_ascii();
         progress::save(&self.record_path, &(&self.job, &self.content)).map_err(at(&self.record_path))
     }
@@ -147,7 +156,7 @@ impl Part {
     /// Copies the rows under a header that depends on all of them. A table has a byte order mark, without which Excel
     /// misreads UTF-8, and a column for the expiry only if it needs them, so that plain data gives a plain file.
     fn write_table(&self, table: &File) -> io::Result<()> {
-        let spelling = Spelling { format: self.job.format, has_expiry: self.content.has_expiry };
+        let spelling = Spelling::new(self.job.format, self.content.has_expiry);
         let (mut rows, mut out) = (BufReader::new(&self.file), BufWriter::new(table));
         let header = if self.content.needs_mark { spelling.marked_header() } else { spelling.header() };
         write!(out, "{}{header}", if self.content.has_unicode { "\u{feff}" } else { "" })?;

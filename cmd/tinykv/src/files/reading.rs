@@ -80,6 +80,10 @@ impl Reading {
         let elements = has_elements.then(|| array::flatten(source, options)).transpose()?;
         let source = elements.as_ref().unwrap_or(source);
         let decoding = if self.format.is_postgres() {
+            // PostgreSQL writes none, so it is either an editor's or part of the data.
+            if source.has_byte_order_mark() {
+                notes.push("starts with U+FEFF, which is read as a byte order mark and not as data".to_owned());
+            }
             postgres::decoding(source, &syntax, notes)?
         } else {
             match options.backslashes.map_or_else(|| backslashes::detect(source, &syntax, notes), Ok)? {

@@ -91,6 +91,10 @@ impl Source {
         self.version.0.saturating_sub(self.start)
     }
 
+    pub fn has_byte_order_mark(&self) -> bool {
+        self.start > 0
+    }
+
     /// Fails if a program has written to the file since it was opened.
     pub fn check_unchanged(&self) -> Result<()> {
         if version(&self.file).map_err(at(&self.name))? == self.version {

@@ -2,6 +2,7 @@
 //!
 //! A spreadsheet runs `=1+1` and turns `007` into 7, quoted or not. Escaping one character keeps such a field text.
 //! The usual apostrophe would not do: some spreadsheets drop it, and an import could not tell it from the user's own.
+//! Other programs would read the escape as text, so by default only formulas get one.
 //!
 //! An export whose backslashes could be taken for text gets a mark that CSV and JSON parsers do not see: quotes around
 //! `value` alone in a table's header, or a tab at the end of a JSON line.
@@ -16,9 +17,8 @@ use super::{EXPIRES_AT, Entry, Format, backslashes};
 
 /// What replaces the line feed of a marked JSON line.
 pub const MARKED_LINE_END: &str = "\t\n";
-/// Spreadsheets also split at semicolons outside quotes.
-const NEEDS_QUOTES: [char; 3] = [',', '"', ';'];
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
+const WIDE_FORMULA_STARTS: [char; 4] = ['＝', '＋', '－', '＠'];
 /// Spreadsheets write longer numbers in scientific notation, or round them.
 const MAX_PLAIN_DIGITS: usize = 11;
 /// The last second of the year 9999, which ends the range of RFC 3339.
@@ -45,9 +45,25 @@ pub struct Spelling {
     pub format: Format,
     /// Whether a table has a column for the expiry.
     pub has_expiry: bool,
+    /// Whether cells are protected from a spreadsheet's conversions, as well as from running as formulas.
+    pub is_for_spreadsheet: bool,
+}
+
+/// Some lines of an export.
+#[derive(Default)]
+pub struct Lines {
+    pub text: String,
+    /// Whether a table needs the mark for them. JSON lines carry it themselves.
+    pub needs_mark: bool,
+    /// The cells of a table that differ from their keys and values.
+    pub escaped_cells: u64,
 }
 
 impl Spelling {
+    pub fn new(format: Format, has_expiry: bool) -> Self {
+        Self { format, has_expiry, is_for_spreadsheet: false }
+    }
+
     pub fn delimiter(self) -> char {
         if self.format == Format::Tsv { '\t' } else { ',' }
     }
@@ -65,53 +81,70 @@ impl Spelling {
 
     /// The key and the value, before the format's own quoting.
     fn fields(self, entry: &Entry) -> [String; 2] {
-        let spell = if self.format == Format::Jsonl { readable } else { cell };
-        [spell(&entry.key), spell(&entry.value)]
+        let spell = match self.format {
+            Format::Jsonl => readable,
+            _ if self.is_for_spreadsheet => cell,
+            _ => plain_cell,
+        };
+        let [key, value] = [spell(&entry.key), spell(&entry.value)];
+        // Where the comma is the decimal mark, `-1,5+A1` is one cell, and a formula.
+        let continues_number = value.starts_with(|c: char| c.is_ascii_digit()) && value.parse::<f64>().is_err();
+        if self.format == Format::Csv && key.trim_start().starts_with(['+', '-']) && continues_number {
+            return [guarded_cell(readable(&entry.key), |_| Some(0)), value];
+        }
+        [key, value]
     }
 
     /// The line without a mark.
     #[cfg(test)]
     pub fn line(self, entry: &Entry) -> String {
         let [key, value] = self.fields(entry);
-        self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES)
+        self.join(&key, &value, entry.expires_at, needs_quotes)
     }
 
-    /// The lines of an export, and whether it needs the mark for them. JSON lines carry it themselves.
-    pub fn lines(self, entries: &[Entry]) -> (String, bool) {
-        let (mut text, mut needs_mark) = (String::new(), false);
+    pub fn lines(self, entries: &[Entry]) -> Lines {
+        let mut lines = Lines::default();
         for entry in entries {
             let [key, value] = self.fields(entry);
-            text.push_str(&self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES));
+            lines.text.push_str(&self.join(&key, &value, entry.expires_at, needs_quotes));
+            if self.format != Format::Jsonl {
+                lines.escaped_cells += u64::from(key != entry.key) + u64::from(value != entry.value);
+            }
             if backslashes::is_ambiguous([&key, &value]) {
-                needs_mark = true;
+                lines.needs_mark = true;
                 if self.format == Format::Jsonl {
-                    text.pop();
-                    text.push_str(MARKED_LINE_END);
+                    lines.text.pop();
+                    lines.text.push_str(MARKED_LINE_END);
                 }
             }
         }
-        (text, needs_mark)
+        lines
     }
 
     /// Whether some release writes `entry` as `line`, which has the key and value `fields`.
     pub fn could_write(self, line: &str, fields: [&String; 2], entry: &Entry) -> bool {
         // Releases differ in which numbers and dates they protect.
-        let is_spelled = |index: usize, bytes: &[u8], current: &String| {
-            fields[index] == current || (is_convertible(fields[index]) && *fields[index] == readable(bytes))
+        let is_spelled = |field: &String, bytes: &[u8]| match self.format {
+            Format::Jsonl => *field == readable(bytes),
+            _ => {
+                *field == plain_cell(bytes)
+                    || *field == cell(bytes)
+                    || (is_convertible(field) && *field == readable(bytes))
+            }
         };
-        let [key, value] = self.fields(entry);
-        let are_spelled = is_spelled(0, &entry.key, &key) && is_spelled(1, &entry.value, &value);
-        (are_spelled && line == self.join(fields[0], fields[1], entry.expires_at, &NEEDS_QUOTES))
+        let is_key_spelled = is_spelled(fields[0], &entry.key) || *fields[0] == self.fields(entry)[0];
+        let are_spelled = is_key_spelled && is_spelled(fields[1], &entry.value);
+        (are_spelled && line == self.join(fields[0], fields[1], entry.expires_at, needs_quotes))
             || line == self.ascii_line(entry)
     }
 
     /// The line as the 0.1.0 releases wrote it: all ASCII, and unprotected against spreadsheets.
     pub fn ascii_line(self, entry: &Entry) -> String {
         let escape = kv_types::text::escape;
-        self.join(&escape(&entry.key), &escape(&entry.value), None, &[',', '"'])
+        self.join(&escape(&entry.key), &escape(&entry.value), None, |field| field.contains([',', '"']))
     }
 
-    fn join(self, key: &str, value: &str, expires_at: Option<u64>, needs_quotes: &[char]) -> String {
+    fn join(self, key: &str, value: &str, expires_at: Option<u64>, needs_quotes: fn(&str) -> bool) -> String {
         let expiry = expires_at.map(|seconds| {
             humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds.min(LATEST_EXPIRY))).to_string()
         });
@@ -122,7 +155,7 @@ impl Spelling {
         }
         let mut line = String::with_capacity(key.len() + value.len() + 8);
         for field in [key, value].into_iter().chain(self.has_expiry.then(|| expiry.as_deref().unwrap_or_default())) {
-            if needs_quotes.iter().any(|special| field.contains(*special)) {
+            if needs_quotes(field) {
                 line.extend(["\"", field.replace('"', "\"\"").as_str(), "\""]);
             } else {
                 line.push_str(field);
@@ -133,6 +166,11 @@ impl Spelling {
         line.push('\n');
         line
     }
+}
+
+/// Spreadsheets also split at semicolons, and an import may take an unquoted start for padding or a comment.
+fn needs_quotes(field: &str) -> bool {
+    field.contains([',', '"', ';']) || field.starts_with(' ') || field.starts_with("# ")
 }
 
 /// Bytes as text. Only backslashes, invisible characters and bytes that are not UTF-8 are escaped.
@@ -158,8 +196,24 @@ pub fn readable(bytes: &[u8]) -> String {
 
 /// [`readable`] text that a spreadsheet neither runs nor converts.
 pub fn cell(bytes: &[u8]) -> String {
-    let text = readable(bytes);
-    let guarded = guard_position(&text);
+    guarded_cell(readable(bytes), guard_position)
+}
+
+/// [`readable`] text that a spreadsheet does not run.
+fn plain_cell(bytes: &[u8]) -> String {
+    guarded_cell(readable(bytes), |text| is_formula(text).then_some(0))
+}
+
+/// Whether a spreadsheet would run `text`. A signed number is only converted.
+fn is_formula(text: &str) -> bool {
+    let text = text.trim_start();
+    let is_number = text.ends_with(|c: char| c.is_ascii_digit()) && text.parse::<f64>().is_ok();
+    (text.starts_with(FORMULA_STARTS) || text.starts_with(WIDE_FORMULA_STARTS)) && !is_number
+}
+
+/// Escapes the character at the offset that `guard` finds, and each semicolon before a formula.
+fn guarded_cell(text: String, guard: fn(&str) -> Option<usize>) -> String {
+    let guarded = guard(&text);
     if guarded.is_none() && !text.contains(';') {
         return text;
     }
@@ -182,7 +236,8 @@ fn guard_position(text: &str) -> Option<usize> {
     if is_plain_number(text) {
         return None;
     }
-    let starts_specially = text.starts_with(FORMULA_STARTS) || text.starts_with(['\'', ' ', '＝', '＋', '－', '＠']);
+    let starts_specially =
+        text.starts_with(FORMULA_STARTS) || text.starts_with(WIDE_FORMULA_STARTS) || text.starts_with(['\'', ' ']);
     if starts_specially || is_boolean(text) || text.starts_with("# ") {
         return Some(0);
     }

@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 
 use super::Entry;
-use super::spelling::Spelling;
+use super::spelling::{Lines, Spelling};
 
 pub struct Stream<W> {
     out: W,
@@ -22,14 +22,15 @@ impl<W: Write> Stream<W> {
         Self { out, spelling, lookahead, waiting: (!spelling.header().is_empty()).then(String::new) }
     }
 
-    pub fn append(&mut self, entries: &[Entry]) -> io::Result<()> {
-        let (text, needs_mark) = self.spelling.lines(entries);
+    /// Returns the number of escaped cells.
+    pub fn append(&mut self, entries: &[Entry]) -> io::Result<u64> {
+        let Lines { text, needs_mark, escaped_cells } = self.spelling.lines(entries);
         match self.waiting.take().map(|rows| rows + &text) {
             Some(rows) if !needs_mark && rows.len() <= self.lookahead => self.waiting = Some(rows),
             Some(rows) => write!(self.out, "{}{rows}", self.spelling.marked_header())?,
             None => self.out.write_all(text.as_bytes())?,
         }
-        self.out.flush()
+        self.out.flush().map(|()| escaped_cells)
     }
 
     pub fn finish(mut self) -> io::Result<()> {

@@ -90,7 +90,13 @@ fn an_exported_file_is_marked_only_if_its_backslashes_could_be_text() {
 fn a_resumed_export_keeps_its_mark() {
     let directory = tempfile::tempdir().unwrap();
     let (target, entries) = (directory.path().join("a.csv"), [entry("a", r"C:\Users"), entry("b", "1")]);
-    let open = || Part::open(&target, Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None }).unwrap();
+    let open = || {
+        Part::open(
+            &target,
+            Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None, is_for_spreadsheet: false },
+        )
+        .unwrap()
+    };
     open().append(&entries[..1]).unwrap();
     let mut part = open();
     part.append(&entries[1..]).unwrap();

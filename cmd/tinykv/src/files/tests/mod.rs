@@ -83,7 +83,9 @@ fn read_unmarked(command: &str, content: impl AsRef<[u8]>) -> Vec<Entry> {
 fn export_file(format: Format, entries: &[Entry]) -> String {
     let directory = tempfile::tempdir().unwrap();
     let target = directory.path().join("export");
-    let mut part = Part::open(&target, Job { dataset: DATASET, format, from: vec![], to: None }).unwrap();
+    let mut part =
+        Part::open(&target, Job { dataset: DATASET, format, from: vec![], to: None, is_for_spreadsheet: false })
+            .unwrap();
     part.append(entries).unwrap();
     part.finish(&target).unwrap();
     std::fs::read_to_string(target).unwrap()
@@ -95,17 +97,60 @@ fn export(format: Format, entries: &[Entry]) -> String {
 }
 
 fn stream(format: Format, entries: &[Entry], lookahead: usize) -> String {
-    let (mut out, has_expiry) = (Vec::new(), entries.iter().any(|entry| entry.expires_at.is_some()));
-    let mut stream = Stream::new(&mut out, Spelling { format, has_expiry }, lookahead);
-    entries.chunks(2).for_each(|page| stream.append(page).unwrap());
+    stream_as(spelling_for(format, entries), entries, lookahead)
+}
+
+/// What `--spreadsheet` and the releases up to 0ee7bfd4 write.
+fn spreadsheet_export(format: Format, entries: &[Entry]) -> String {
+    stream_as(Spelling { is_for_spreadsheet: true, ..spelling_for(format, entries) }, entries, usize::MAX)
+}
+
+fn spelling_for(format: Format, entries: &[Entry]) -> Spelling {
+    Spelling::new(format, entries.iter().any(|entry| entry.expires_at.is_some()))
+}
+
+fn stream_as(spelling: Spelling, entries: &[Entry], lookahead: usize) -> String {
+    let mut out = Vec::new();
+    let mut stream = Stream::new(&mut out, spelling, lookahead);
+    entries.chunks(2).for_each(|page| _ = stream.append(page).unwrap());
     stream.finish().unwrap();
     String::from_utf8(out).unwrap()
 }
 
 /// What commits aacd2bc2 and a00e504a write to standard output.
 fn unmarked_export(format: Format, entries: &[Entry]) -> String {
-    let spelling = Spelling { format, has_expiry: entries.iter().any(|entry| entry.expires_at.is_some()) };
+    let spelling = Spelling { is_for_spreadsheet: true, ..spelling_for(format, entries) };
     entries.iter().fold(spelling.header(), |text, entry| text + &spelling.line(entry))
+}
+
+#[test]
+fn an_export_escapes_only_formulas_and_what_no_cell_can_hold() {
+    let kept = ["2024-01-05", "true", "19.90", "10.0.0.1", "007", "-1.50", "+49", "-1e5", "'tis", " é", "# é"];
+    let escaped = ["=1+1", "+1+1", "-A1", "@SUM(1)", " =1", "＝1", "a;=1", "a\nb", "-inf"];
+    let entries =
+        Vec::from_iter(kept.iter().chain(&escaped).zip('a'..).map(|(value, key)| entry(key.to_string(), value)));
+    let text = export(Format::Csv, &entries);
+    let mut reader = csv::Reader::from_reader(text.as_bytes());
+    let cells = Vec::from_iter(reader.records().map(|record| record.unwrap()[1].to_owned()));
+    assert_eq!(cells[..kept.len()], kept);
+    assert!(
+        cells[kept.len()..].iter().all(|cell| cell.contains("\\x") && !cell.trim().starts_with(['=', '+', '-', '@']))
+    );
+    assert_eq!(Spelling::new(Format::Csv, false).lines(&entries).escaped_cells, escaped.len() as u64);
+    assert_eq!(read("a.csv", text), entries);
+    assert_eq!(read("a.csv", export(Format::Csv, &entries[..kept.len()])), entries[..kept.len()]);
+    let joined = [entry("-1", "5+A1"), entry("-2", "5")];
+    assert!(export(Format::Csv, &joined).ends_with("\\x2d1,5+A1\n-2,5\n"));
+    assert_eq!(read("a.csv", export(Format::Csv, &joined)), joined);
+}
+
+#[test]
+fn a_json_item_is_refused_at_the_limit_of_a_row() {
+    use std::io::Read;
+    let taken = &std::cell::Cell::new(0);
+    let mut reader = super::json::ItemReader { text: std::io::repeat(b'a').take(1 << 30), taken };
+    let error = std::io::copy(&mut reader, &mut std::io::sink()).unwrap_err();
+    assert!(error.to_string().contains("limit of 161 MiB") && taken.get() < 162 << 20, "{error}");
 }
 
 #[test]
@@ -316,7 +361,7 @@ fn a_spreadsheet_neither_runs_nor_converts_an_exported_cell() {
 }
 
 fn awkward_bytes() -> impl Strategy<Value = Vec<u8>> {
-    let text = r#"([-=+@#'" ,;|\t\r\n\\.07eë\u{feff}]|x64|key|value|sep=){0,6}"#;
+    let text = r#"([-=+@#'" ,;|\t\r\n\\.07eë\u{a0}\u{feff}]|x64|key|value|sep=){0,6}"#;
     let notation = r#"\\[N.]|\\x(00|ff){0,2}|(C:|\\)?\\(new|Users|x86)|\{"(kvs|header)":"(C:)?\\{1,2}[nU"]"\}|b'\x00'"#;
     prop_oneof![
         prop::collection::vec(any::<u8>(), 0..6),
@@ -340,7 +385,7 @@ proptest! {
     ) {
         let mut entries = entries(pairs);
         for (name, format) in [("a.csv", Format::Csv), ("a.jsonl", Format::Jsonl)] {
-            let spelling = Spelling { format, has_expiry: false };
+            let spelling = Spelling::new(format, false);
             let released = entries.iter().fold(spelling.header(), |text, entry| text + &spelling.ascii_line(entry));
             prop_assert_eq!(&read_unmarked(name, released), &entries);
         }
@@ -351,6 +396,8 @@ proptest! {
             prop_assert_eq!(&read(&command, &piped), &entries);
             prop_assert_eq!(&read(&command, export_file(format, &entries)), &entries);
             prop_assert_eq!(&read_unmarked(&command, &unmarked), &entries);
+            let piped = spreadsheet_export(format, &entries);
+            prop_assert_eq!(&read(&command, &piped), &entries);
             // The mark changes no row of a table, so `cut` and `sort` see the same pairs.
             prop_assert!(format == Format::Jsonl || piped.lines().skip(1).eq(unmarked.lines().skip(1)));
         }
@@ -366,7 +413,8 @@ proptest! {
         let mut writer = csv::WriterBuilder::new().delimiter(b';').terminator(csv::Terminator::CRLF).from_writer(vec![]);
         for record in csv::ReaderBuilder::new().has_headers(false).from_reader(text.as_bytes()).records() {
             let record = record.unwrap();
-            prop_assert!(record.iter().all(|cell| !cell.starts_with(['=', '+', '@', '\t', '\r'])));
+            let is_inert = |cell: &str| !cell.starts_with(['=', '+', '@', '\t', '\r']) || cell.parse::<f64>().is_ok();
+            prop_assert!(record.iter().all(is_inert));
             writer.write_record(&record).unwrap();
         }
         let resaved = writer.into_inner().unwrap();
@@ -385,7 +433,7 @@ proptest! {
 #[test]
 fn a_long_table_is_marked_before_its_end_is_known() {
     let mut out = Vec::new();
-    let mut stream = Stream::new(&mut out, Spelling { format: Format::Csv, has_expiry: false }, 4);
+    let mut stream = Stream::new(&mut out, Spelling::new(Format::Csv, false), 4);
     stream.append(&[entry("a", "1")]).unwrap();
     stream.append(&[entry("b", "2")]).unwrap();
     assert_eq!(out, b"key,\"value\"\na,1\nb,2\n");
@@ -397,7 +445,7 @@ const DATASET: Dataset = Dataset { cluster_id: 1, keyspace_id: None, is_raw: tru
 fn a_part_is_continued_only_by_the_same_job_and_with_the_same_content() {
     let directory = tempfile::tempdir().unwrap();
     let (target, path) = (directory.path().join("a.csv"), directory.path().join("a.csv.part"));
-    let job = Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None };
+    let job = Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None, is_for_spreadsheet: false };
     let interrupt = |left: &str| {
         let mut part = Part::open(&target, job.clone()).unwrap();
         part.clear().unwrap();
@@ -430,7 +478,7 @@ fn a_part_is_continued_only_by_the_same_job_and_with_the_same_content() {
 #[test]
 fn a_discarded_part_leaves_nothing_to_resume() {
     let directory = tempfile::tempdir().unwrap();
-    let job = Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None };
+    let job = Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None, is_for_spreadsheet: false };
     let mut part = Part::open(&directory.path().join("a.csv"), job).unwrap();
     part.append(&[entry("a", "1")]).unwrap();
     part.discard().unwrap();
@@ -453,8 +501,9 @@ fn an_export_refuses_a_reversed_range() {
 fn dates_with_weekdays_and_numbers_beside_no_break_spaces_are_protected() {
     let entries = read("a.jsonl", include_bytes!("../../../tests/files/export-spreadsheet-changes.jsonl"));
     let rows = [r"k36,\xc2\xa05", r"k37,5\xc2\xa0", r"k44,\x4don Jan 5 2026", r#"k45,"\x4donday, January 5, 2026""#];
-    let table = export_file(Format::Csv, &entries);
+    let table = spreadsheet_export(Format::Csv, &entries);
     assert_eq!(table, format!("key,value\n{}\n", rows.join("\n")));
+    assert_eq!(read("a.csv", export_file(Format::Csv, &entries)), entries);
     assert_eq!(read("a.csv", table), entries);
 }
 
