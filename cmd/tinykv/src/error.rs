@@ -2,6 +2,10 @@
 
 use std::path::PathBuf;
 
+use client::CallError;
+
+const SEE_HEALTH: &str = "; `tinykv-ctl health` names the cause";
+
 /// Result of a command.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -9,7 +13,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The cluster was not found.
-    #[error("scheduler: {0}")]
+    #[error("scheduler: {}{}", .0, scheduler_remedy(.0))]
     Scheduler(#[from] client::Error),
     /// The certificates are of no use.
     #[error(transparent)]
@@ -23,8 +27,14 @@ pub enum Error {
         note: String,
     },
     /// A command has failed.
-    #[error(transparent)]
-    Call(#[from] client::CallError),
+    #[error("{}{}", .0, call_remedy(.0))]
+    Call(#[from] CallError),
+    /// A write has failed, and `state` says what it has left behind.
+    #[error("{cause}; {state}")]
+    Write { cause: Box<Error>, state: String, is_partial: bool },
+    /// A line of a piped script has failed.
+    #[error("standard input line {line}: {cause}")]
+    Script { line: u64, cause: Box<Error> },
     /// A backup or restore has failed.
     #[cfg(feature = "backup")]
     #[error(transparent)]
@@ -63,7 +73,48 @@ pub enum Error {
     Terminal(#[from] rustyline::error::ReadlineError),
 }
 
+fn scheduler_remedy(error: &client::Error) -> &'static str {
+    match error {
+        client::Error::Unreachable { causes } if causes.starts_with("127.0.0.1:") && causes.contains("refused") => {
+            "; start a local cluster with `tinykv up`, or name another with --scheduler"
+        }
+        client::Error::NoLeader { .. } | client::Error::Timeout { .. } => SEE_HEALTH,
+        _ => "",
+    }
+}
+
+fn call_remedy(error: &CallError) -> &'static str {
+    if matches!(error, CallError::TimedOut { .. } | CallError::Undetermined(_)) { SEE_HEALTH } else { "" }
+}
+
 impl Error {
+    /// The error of an atomic write. A timeout alone does not say that nothing was written.
+    pub fn of_write(cause: CallError) -> Self {
+        match cause {
+            CallError::TimedOut { .. } => Self::Write {
+                cause: Box::new(cause.into()),
+                state: "the write was not applied".into(),
+                is_partial: false,
+            },
+            cause => cause.into(),
+        }
+    }
+
+    /// Adds what may be left of a write that is not atomic.
+    pub fn after(self, state: impl Into<String>) -> Self {
+        Self::Write { cause: Box::new(self), state: state.into(), is_partial: true }
+    }
+
+    /// Whether a write may have been applied, wholly or in part.
+    pub fn is_undetermined(&self) -> bool {
+        match self {
+            Self::Call(cause) => matches!(cause, CallError::Undetermined(_)),
+            Self::Write { is_partial, .. } => *is_partial,
+            Self::Script { cause, .. } => cause.is_undetermined(),
+            _ => false,
+        }
+    }
+
     /// The code with which the program exits.
     pub fn exit_code(&self) -> u8 {
         match self {

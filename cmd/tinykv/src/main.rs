@@ -49,6 +49,9 @@ struct Flags {
     /// `backup` and `restore` ignore the variable, and cover the whole cluster without the flag.
     #[arg(long, global = true, value_name = "NAME")]
     keyspace: Option<String>,
+    /// Exit with 4 instead of 1 if a put, delete or commit may have been applied, wholly or in part.
+    #[arg(long, global = true)]
+    detailed_exit_code: bool,
     #[command(flatten)]
     certificates: CertificateFlags,
     #[command(subcommand)]
@@ -89,11 +92,17 @@ enum Command {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match run(program::parse_flags!()).await {
+    let flags: Flags = program::parse_flags!();
+    let is_detailed = flags.detailed_exit_code;
+    match run(flags).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv: {error}");
-            ExitCode::from(error.exit_code())
+            ExitCode::from(if is_detailed && error.is_undetermined() {
+                program::EXIT_UNDETERMINED
+            } else {
+                error.exit_code()
+            })
         }
     }
 }
@@ -114,8 +123,8 @@ async fn run(mut flags: Flags) -> Result<()> {
         Command::Scan(scan) => scan.run(&flags.connect().await?, |scan| Ok(Operation::Scan(scan))).await,
         Command::Shell => flags.write(async |client| shell::run(client.clone(), flags.keyspace()).await).await,
         Command::Import(import) if !import.needs_cluster() => import.dry_run(),
-        Command::Import(import) => flags.write(async |client| import.run(client).await).await,
-        Command::Export(export) => export.run(&flags.connect().await?).await,
+        Command::Import(import) => flags.write(async |client| import.run(&client.for_long_job()).await).await,
+        Command::Export(export) => export.run(&flags.connect().await?.for_long_job()).await,
         Command::Backup(backup) => backup.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
         Command::BackupKey(key) => key.run(),
         Command::Restore(restore) => restore.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,

@@ -2,11 +2,12 @@
 
 use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
+use std::pin::pin;
 
 use bytes::Bytes;
 use clap::Args;
 use client::{CallError, Client, KeyRange, Mode, Pair, Snapshot, Transaction};
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::{Stream, TryStreamExt};
 
 use crate::error::{Error, Result};
 use crate::outcome::Outcome;
@@ -16,6 +17,11 @@ use crate::range_keys::{self, Bounds};
 use crate::read_time::ReadTime;
 use crate::text::{bytes_of, range, readable, value_of};
 use crate::{value_file, wildcard};
+
+/// A scan prints its pairs once it holds this much.
+const UNPRINTED_BYTES: usize = 4 << 20;
+/// A scan of more pairs is a long job, which waits out a member's restart.
+const SHORT_SCAN: usize = 1_000;
 
 #[derive(Args, Debug)]
 pub struct Keys {
@@ -177,17 +183,30 @@ impl Scan {
         }
     }
 
+    /// Prints the pairs of a long scan as they arrive, and returns the last ones.
     async fn read(&self, pairs: impl Stream<Item = Result<Pair, CallError>>) -> Result<Outcome> {
         if self.count {
             return Ok(Outcome::Count(range_keys::count(pairs).await?));
         }
-        let mut pairs: Vec<Pair> = pairs.take(self.limit.saturating_add(1)).try_collect().await?;
-        let has_more = pairs.len() > self.limit;
-        pairs.truncate(self.limit);
-        if self.keys_only {
-            return Ok(Outcome::Keys(pairs.into_iter().map(|(key, _)| key).collect(), has_more));
+        let (mut pairs, mut unprinted, mut bytes) = (pin!(pairs), Vec::new(), 0);
+        for _ in 0..self.limit {
+            let Some((key, value)) = pairs.try_next().await? else { return Ok(self.outcome(unprinted, false)) };
+            if bytes >= UNPRINTED_BYTES {
+                let outcome = self.outcome(std::mem::take(&mut unprinted), false);
+                print(if self.json { outcome.to_json() } else { outcome.to_text() })?;
+                bytes = 0;
+            }
+            bytes += size_of::<Pair>() + key.len() + value.len();
+            unprinted.push((key, value));
         }
-        Ok(Outcome::Pairs(pairs, has_more))
+        Ok(self.outcome(unprinted, pairs.try_next().await?.is_some()))
+    }
+
+    fn outcome(&self, pairs: Vec<Pair>, has_more: bool) -> Outcome {
+        match self.keys_only {
+            true => Outcome::Keys(pairs.into_iter().map(|(key, _)| key).collect(), has_more),
+            false => Outcome::Pairs(pairs, has_more),
+        }
     }
 }
 
@@ -196,17 +215,39 @@ pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(KeyRange::prefix(prefix).end).filter(|end| !end.is_empty())
 }
 
+/// Sets or deletes keys in one transaction. It has read nothing, so a conflict only repeats it.
+async fn write_blindly(client: &Client, keys: &[Bytes], value: Option<&Bytes>) -> Result<Outcome> {
+    let transactions = client.transactions();
+    let written = transactions.transact(Mode::OPTIMISTIC, |txn| {
+        let (keys, value) = (keys.to_vec(), value.cloned());
+        Box::pin(async move {
+            for key in keys {
+                match &value {
+                    Some(value) => txn.put(key, value.clone()).await?,
+                    None => txn.delete(key).await?,
+                }
+            }
+            Ok(Outcome::Written)
+        })
+    });
+    written.await.map_err(Error::of_write)
+}
+
 impl Operation {
     /// Runs on raw data, or in a transaction of its own.
     pub async fn run(&self, client: &Client, api: Api) -> Result<Outcome> {
         self.check(api)?;
+        let is_long = matches!(self, Self::Scan(scan) if scan.count || scan.limit > SHORT_SCAN);
+        let client = if is_long { &client.for_long_job() } else { client };
         match self {
             _ if api == Api::Raw => self.run_raw(client).await,
             Self::Get(Get { keys: Keys { keys }, time, .. }) => {
                 Ok(Outcome::values(keys, &time.snapshot(client).await?.batch_get(keys.clone()).await?))
             }
             Self::Scan(scan) => scan.read_snapshot(&scan.time.snapshot(client).await?).await,
-            Self::Put { .. } | Self::Delete(_) | Self::Lock(_) => {
+            Self::Put { key, value, .. } => write_blindly(client, std::slice::from_ref(key), Some(value)).await,
+            Self::Delete(Keys { keys }) => write_blindly(client, keys, None).await,
+            Self::Lock(_) => {
                 let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
                 let outcome = self.run_in(&mut txn).await?;
                 txn.commit().await?;
@@ -245,8 +286,16 @@ impl Operation {
             }
             Self::Scan(scan) if scan.reverse => return scan.read(raw.scan_backwards(scan.range())).await,
             Self::Scan(scan) => return scan.read(raw.scan(scan.range())).await,
-            Self::Put { key, value, ttl } => raw.put_with_ttl(key.clone(), value.clone(), ttl.unwrap_or(0)).await?,
-            Self::Delete(Keys { keys }) => raw.batch_delete(keys.clone()).await?,
+            Self::Put { key, value, ttl } => {
+                raw.put_with_ttl(key.clone(), value.clone(), ttl.unwrap_or(0)).await.map_err(Error::of_write)?;
+            }
+            Self::Delete(Keys { keys }) if keys.len() == 1 => {
+                raw.delete(keys[0].clone()).await.map_err(Error::of_write)?;
+            }
+            Self::Delete(Keys { keys }) => raw
+                .batch_delete(keys.clone())
+                .await
+                .map_err(|cause| Error::from(cause).after("some of the keys may be deleted"))?,
         }
         Ok(Outcome::Written)
     }

@@ -56,19 +56,19 @@ fn bound_of(text: &str) -> Result<Bytes, String> {
 impl RangeDeletion {
     /// Deletes the range, and returns the output. `keyspace` is the name of the client's keyspace.
     pub async fn run(&self, client: &Client, api: Api, keyspace: Option<&str>) -> Result<String> {
-        let range = self.range()?;
+        let (client, range) = (&client.for_long_job(), self.range()?);
         wildcard::warn(&self.prefix, "delete --prefix PREFIX");
         let mut deleted = 0;
         if self.yes || self.confirm(client, api, keyspace, range.clone()).await? {
             let result = tokio::select! {
-                result = delete(client, api, range.clone(), &mut deleted) => result.map_err(|error| error.to_string()),
+                result = delete(client, api, range.clone(), &mut deleted) => result,
                 // The handler stays for good, and would keep Ctrl-C from ending a script.
-                Ok(()) = tokio::signal::ctrl_c(), if stdin().is_terminal() => Err("interrupted".to_owned()),
+                Ok(()) = tokio::signal::ctrl_c(), if stdin().is_terminal() => Err(Error::Usage("interrupted".to_owned())),
             };
             result.map_err(|cause| {
-                Error::Usage(format!(
-                    "{cause}; at least {deleted} keys are deleted, from the start of the range. Repeat the command to \
-                     delete the rest"
+                cause.after(format!(
+                    "at least {deleted} keys are deleted, from the start of the range. Repeat the command to delete \
+                     the rest"
                 ))
             })?;
         }

@@ -40,8 +40,6 @@ pub struct Backup {
     /// Add the changes since the newest backup in DEST. If there is none, take a full backup.
     #[arg(long)]
     incremental: bool,
-    #[command(flatten)]
-    policy: Policy,
     /// Resume an interrupted backup only if its snapshot is younger than this. The default is 12h, and 0 with a --keep flag.
     #[arg(long, value_name = "DURATION", value_parser = program::parse_duration)]
     resume_within: Option<Duration>,
@@ -57,6 +55,8 @@ pub struct Backup {
     /// With --verify: check only the backups up to this number.
     #[arg(long = "backup", value_name = "N", requires = "verify", conflicts_with_all = SAVING_FLAGS)]
     number: Option<u32>,
+    #[command(flatten)]
+    policy: Policy,
 }
 
 #[derive(Args, Debug)]
@@ -104,10 +104,10 @@ struct Common {
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     rate_limit: Option<NonZeroU64>,
     /// The URL of an S3-compatible server. The default is $AWS_ENDPOINT_URL, or else Amazon S3.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", help_heading = "S3")]
     s3_endpoint: Option<String>,
     /// Without an access key, get credentials from this machine's or container's role, through its metadata service.
-    #[arg(long)]
+    #[arg(long, help_heading = "S3")]
     s3_instance_credentials: bool,
 }
 
@@ -159,7 +159,7 @@ impl Backup {
             (scope(keyspace).unwrap_or_default(), self.incremental, work);
         options.resume_within = self.resume_within.or(Some(retention.map_or(RESUME_WITHIN, |_| Duration::ZERO)));
         options.allow_range_deletions = self.allow_range_deletions;
-        let cluster = LiveCluster::new(connect.await?);
+        let cluster = LiveCluster::new(connect.await?.for_long_job());
         let Some(retention) = retention else {
             report.saved = Some(::backup::back_up(&cluster, &destination, &options).await?);
             return Ok(());
@@ -203,7 +203,8 @@ impl Restore {
         (options.backup, options.scope, options.range, options.work) =
             (self.number, scope(keyspace), range.clone(), work);
         (options.new_name, options.skip_damaged) = (self.new_name.clone(), self.skip_damaged);
-        let restored = ::backup::restore(&LiveCluster::new(connect.await?), &destination, &options).await?;
+        let restored =
+            ::backup::restore(&LiveCluster::new(connect.await?.for_long_job()), &destination, &options).await?;
         drop(options);
         print(summary::restored(&restored, &range, started.elapsed()))
     }

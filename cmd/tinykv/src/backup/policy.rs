@@ -11,7 +11,7 @@ const MAX_CHAIN: u32 = 1000;
 
 #[derive(Args, Debug)]
 #[group(id = "policy", conflicts_with_all = ["incremental", "verify", "number"])]
-#[command(group(ArgGroup::new("rules").multiple(true)))]
+#[command(group(ArgGroup::new("rules").multiple(true)), next_help_heading = "Scheduled jobs")]
 pub struct Policy {
     /// Keep the newest N backups. Any --keep flag makes this a scheduled job, which saves, verifies and prunes.
     #[arg(long, short_alias = 'l', value_name = "N", group = "rules", alias = "keep-last", value_parser = parse_count)]

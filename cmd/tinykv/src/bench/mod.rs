@@ -29,6 +29,8 @@ use crate::error::{Error, Result};
 
 /// Records per request, when they are loaded and deleted.
 const BATCH: u64 = 500;
+/// The most bytes of values that are loaded at a time.
+const BATCH_BYTES: u64 = 4 << 20;
 
 #[derive(Args, Debug)]
 pub struct Bench {
@@ -91,6 +93,7 @@ impl Bench {
         if self.keep {
             return outcome;
         }
+        let client = &client.for_long_job();
         let deleted = tokio::select! {
             deleted = self.delete(client, &records) => deleted,
             _ = tokio::signal::ctrl_c() => Err(Error::Usage("interrupted; some records remain".to_owned())),
@@ -115,7 +118,7 @@ impl Bench {
                  use target/release/tinykv."
             );
         }
-        self.load(client, records).await?;
+        self.load(&client.for_long_job(), records).await?;
         let mut report = Report::new(self.parameters());
         for workload in workloads {
             let measured = self.measure(client, &workload, records).await;
@@ -133,8 +136,9 @@ impl Bench {
         let style = ProgressStyle::with_template("loading {bar:40} {pos} of {len} records")
             .expect("invariant: the template is valid");
         let bar = ProgressBar::new(self.records).with_style(style);
-        for first in (0..self.records).step_by(BATCH as usize) {
-            let pairs = (first..self.records.min(first + BATCH)).map(|number| (records.key(number), self.value()));
+        let batch = (BATCH_BYTES / (self.value_size as u64).max(1)).clamp(1, BATCH);
+        for first in (0..self.records).step_by(batch as usize) {
+            let pairs = (first..self.records.min(first + batch)).map(|number| (records.key(number), self.value()));
             let pairs: Vec<(Bytes, Bytes)> = pairs.collect();
             bar.inc(pairs.len() as u64);
             match self.txn {

@@ -15,6 +15,7 @@ use rustyline::{Context, Editor, Helper, Highlighter, Hinter, Validator};
 
 use self::session::{Line, Session};
 use crate::error::{Error, Result};
+use crate::files::MAX_ROW_BYTES;
 use crate::output::print;
 
 /// Completes the names of commands.
@@ -51,16 +52,27 @@ pub async fn run(client: Client, keyspace: Option<String>) -> Result<()> {
 }
 
 async fn run_script(session: &mut Session) -> Result<()> {
-    for (number, line) in (1..).zip(stdin().lock().lines()) {
-        let failed = |reason: String| Error::Line { path: "standard input".into(), line: number, reason };
-        let line = line.map_err(|error| failed(format!("{error}; the shell reads UTF-8 text")))?;
+    for number in 1.. {
+        let failed = |cause: Error| Error::Script { line: number, cause: Box::new(cause) };
+        let Some(line) = read_line(stdin().lock(), MAX_ROW_BYTES).map_err(failed)? else { break };
         // Editors on Windows begin a file with a byte order mark.
-        match session.execute(line.trim_start_matches('\u{feff}')).await.map_err(|error| failed(error.to_string()))? {
+        match session.execute(line.trim_start_matches('\u{feff}')).await.map_err(failed)? {
             Some(output) => print(output)?,
             None => break,
         }
     }
     Ok(())
+}
+
+/// The next line, unless it has more than `limit` bytes with its line end.
+fn read_line(input: impl BufRead, limit: usize) -> Result<Option<String>> {
+    let mut lines = input.take(limit as u64 + 1);
+    let line = (&mut lines).lines().next().transpose();
+    if lines.limit() == 0 {
+        let limit = limit >> 20;
+        return Err(Error::Usage(format!("the line is longer than the limit of {limit} MiB; split its value")));
+    }
+    line.map_err(|error| Error::Usage(format!("{error}; the shell reads UTF-8 text")))
 }
 
 async fn converse(session: &mut Session) -> Result<()> {
@@ -95,4 +107,20 @@ async fn converse(session: &mut Session) -> Result<()> {
 
 fn history() -> Option<PathBuf> {
     Some(PathBuf::from(std::env::var_os("HOME")?).join(".tinykv_history"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_line_is_refused() {
+        let error = read_line(std::io::BufReader::new(std::io::repeat(b'a')), 1 << 20).unwrap_err();
+        assert!(error.to_string().contains("limit of 1 MiB"), "{error}");
+        let mut input = &b"get a\r\nget b"[..];
+        assert_eq!(
+            [(); 3].map(|()| read_line(&mut input, 7).unwrap()),
+            [Some("get a".into()), Some("get b".into()), None]
+        );
+    }
 }

@@ -142,7 +142,7 @@ impl Session {
                 self.txn = Some(self.client.transactions().begin(mode).await?);
             }
             (Line::Commit, Some(txn)) => {
-                let ts = txn.commit().await?;
+                let ts = txn.commit().await.map_err(Error::of_write)?;
                 return Ok(format!(
                     "committed at {}\n",
                     if stdout().is_terminal() { dated(ts) } else { ts.to_string() }

@@ -48,10 +48,16 @@ pub struct Directory {
 
 impl Directory {
     /// Creates or opens the directory. A value that is not given is that of the last start.
-    pub fn open(path: &Path, stores: Option<u16>, port: Option<u16>) -> Result<Self> {
+    pub fn open(path: &Path, stores: Option<u16>, port: Option<u16>, store_port: Option<u16>) -> Result<Self> {
         let failed = |source| Error::File { path: path.to_owned(), source };
         let (mut ports, first_automatic) = (Reservations::default(), rand::random_range(AUTOMATIC_PORTS));
-        let mut plan = |last| Layout::plan(last, stores, port, first_automatic, |port| ports.reserve(port));
+        let mut plan = |last| {
+            let layout = Layout::plan(last, stores, port, first_automatic, |port| ports.reserve(port))?;
+            match store_port {
+                Some(first) => layout.with_stores_from(first, |port| ports.reserve(port)),
+                None => Ok(layout),
+            }
+        };
         if !path.exists() {
             // A busy port must leave no directory behind.
             plan(None).map_err(Error::Usage)?;
@@ -141,6 +147,18 @@ impl Layout {
         });
         Ok(Self { port, stores: stores.collect::<Result<_, String>>()? })
     }
+
+    /// Gives the stores consecutive ports from `first` on.
+    fn with_stores_from(mut self, first: u16, mut reserve: impl FnMut(u16) -> bool) -> Result<Self, String> {
+        for (ports, grpc) in self.stores.iter_mut().zip(first..) {
+            *ports = StorePorts { grpc, status: grpc + MAX_STORES };
+            if let Some(port) = [ports.grpc, ports.status].into_iter().find(|&port| port == self.port || !reserve(port))
+            {
+                return Err(format!("port {port} is in use or not permitted; pass another --store-port"));
+            }
+        }
+        Ok(self)
+    }
 }
 
 /// The layout of the last start; `None` for an empty directory.
@@ -215,5 +233,14 @@ mod tests {
         let all: BTreeSet<u16> = ports(&moved).into_iter().flat_map(<[u16; 2]>::from).chain([20160, 20162]).collect();
         assert_eq!((all.len(), moved.stores[1].grpc), (6, 20161));
         assert!(Layout::plan(None, None, None, 13_000, |port| port != 2379).unwrap_err().contains("--port"));
+    }
+
+    #[test]
+    fn chosen_store_ports_are_used_exactly_or_refused() {
+        let layout = Layout::plan(None, Some(2), None, 13_000, |_| true).unwrap();
+        let chosen = layout.clone().with_stores_from(7000, |_| true).unwrap();
+        assert_eq!(chosen.stores[1], StorePorts { grpc: 7001, status: 7021 });
+        assert!(layout.clone().with_stores_from(7000, |port| port != 7021).unwrap_err().contains("port 7021"));
+        assert!(layout.with_stores_from(2378, |_| true).unwrap_err().contains("port 2379"));
     }
 }

@@ -37,12 +37,16 @@ pub struct Up {
     /// last start].
     #[arg(long)]
     port: Option<u16>,
+    /// The first store's port. The next stores get the next ones, and each status port is 20 higher [default: those of
+    /// the last start, or free ones].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=i64::from(u16::MAX - 2 * MAX_STORES)))]
+    store_port: Option<u16>,
     /// For tests: print only one line of JSON when the cluster is ready, and keep running if all stores are killed.
     #[arg(long)]
     json: bool,
     /// Restart this store of the cluster that runs in --data-dir, wait for it, and exit. A running store is killed
     /// first.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["stores", "port"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["stores", "port", "store_port"])]
     restart_store: Option<u64>,
 }
 
@@ -75,7 +79,7 @@ impl Up {
     async fn run_cluster(&self) -> Result<()> {
         let mut signals = StopSignals::listen()?;
         let programs = Programs::find()?;
-        let directory = Directory::open(&self.data_dir, self.stores, self.port)?;
+        let directory = Directory::open(&self.data_dir, self.stores, self.port, self.store_port)?;
         let mut cluster = Cluster::new(&directory, programs);
         let outcome = tokio::select! {
             error = self.serve(&directory, &mut cluster) => error,

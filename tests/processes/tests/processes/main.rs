@@ -76,6 +76,7 @@ mod dead_clients;
 mod disk_space;
 mod engine;
 mod everyday_commands;
+mod everyday_jobs;
 mod files;
 mod first_start;
 mod flashback;
