@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
 use proto::pruning_record::PruningRecord;
+use tokio::time::Instant;
 
 use crate::chain::unix_time;
 use crate::error::{Error, Result};
@@ -13,6 +14,8 @@ use crate::model::{Dataset, Entry, KeyRange, Keyspace, State};
 
 /// How often a request is tried. Each try already waits and backs off for as long as the client's timeout.
 const TRIES: u32 = 5;
+/// A scan begins no further try this long after its first failure, so that an outage is reported in time.
+const SCAN_PATIENCE: Duration = Duration::from_secs(50);
 
 /// A cluster that can be read.
 pub trait Source: Clone + Send + Sync + 'static {
@@ -177,7 +180,7 @@ impl<S: Source> Scan<S> {
 
     /// The next page, which is never empty.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Entry>>> {
-        let mut retries = Retries::default();
+        let (mut retries, mut failed_at) = (Retries::default(), None);
         loop {
             match self.pages.try_next().await {
                 Ok(None) => return Ok(None),
@@ -187,6 +190,9 @@ impl<S: Source> Scan<S> {
                     return Ok(Some(page));
                 }
                 Err(error) => {
+                    if failed_at.get_or_insert_with(Instant::now).elapsed() >= SCAN_PATIENCE {
+                        return Err(error);
+                    }
                     retries.allow(error)?;
                     self.pages = self.source.scan(self.dataset, self.rest.clone(), self.timestamp);
                 }

@@ -66,9 +66,12 @@ impl RangeDeletion {
                 Ok(()) = tokio::signal::ctrl_c(), if stdin().is_terminal() => Err(Error::Usage("interrupted".to_owned())),
             };
             result.map_err(|cause| {
+                let done = match deleted {
+                    0 => "some keys may be".to_owned(),
+                    _ => format!("at least {deleted} keys are"),
+                };
                 cause.after(format!(
-                    "at least {deleted} keys are deleted, from the start of the range. Repeat the command to delete \
-                     the rest"
+                    "{done} deleted, from the start of the range. Repeat the command to delete the rest"
                 ))
             })?;
         }
