@@ -115,6 +115,11 @@ fn dead_stores() {
 }
 
 #[test]
+fn down_peers() {
+    tell("down_peers");
+}
+
+#[test]
 fn silent_scheduler() {
     tell("silent_scheduler");
 }
