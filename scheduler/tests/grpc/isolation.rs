@@ -107,11 +107,12 @@ async fn a_lease_is_renewed_while_writes_wait() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reserved_key_overtakes_the_writes_of_applications() {
     let scheduler = TestScheduler::start().await;
-    let backlog = Backlog::of_puts(&scheduler).await;
+    // Most of these wait for room in the commit queue.
+    let large_put = |channel, _| async { KvClient::new(channel).put(put("key", vec![0; 128 << 10])).await.unwrap() };
+    let backlog = Backlog::of(&scheduler, large_put).await;
     let mut kv = KvClient::new(backlog.channel.clone());
-    let compare = vec![Compare { key: proto::RANGE_DELETION_PREFIX.into(), ..Default::default() }];
-    let request = TxnRequest { compare, ..Default::default() };
-    backlog.assert_overtaken_by(async move { kv.txn(request).await.unwrap() }).await;
+    let request = DeleteRangeRequest { key: proto::RANGE_DELETION_PREFIX.into(), ..Default::default() };
+    backlog.assert_overtaken_by(async move { kv.delete_range(request).await.unwrap() }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
