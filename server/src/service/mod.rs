@@ -46,6 +46,7 @@ pub mod region_error;
 pub mod requests;
 pub mod router;
 pub mod shares;
+mod snapshot_storage;
 pub mod split;
 pub(crate) mod stalls;
 pub mod tinysql;

@@ -2,8 +2,8 @@
 //!
 //! Every command returns a response, which also carries any error (see [`super::region_error`]). A command whose
 //! response can be large takes an [`AnswerRoom`], the memory quota of that response; the caller holds it until the
-//! response is sent. Point reads run on the calling thread. Scans, checksums and large batch gets take their snapshot
-//! asynchronously and then read it in the blocking pool. [`RawKeys`] adds API V2 to all of them.
+//! response is sent. Point reads and short scans run on the calling thread. Other scans, checksums and large batch gets
+//! take their snapshot asynchronously and then read it in the blocking pool. [`RawKeys`] adds API V2 to all of them.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -17,25 +17,29 @@ use futures_util::FutureExt;
 use proto::errorpb;
 use proto::extpb::WriteId;
 use proto::kvrpcpb::*;
+use storage::engine::with_step_limit;
+use storage::ext::Replica;
 use storage::ext::keyspace::{Access, RawKeys};
-use storage::ext::{Replica, Unreplicated};
-use storage::kv::{AnyStorage, ReadFrom, Scope, WriteGuard};
+use storage::kv::{AnyStorage, ReadFrom};
 use storage::mvcc::Key;
 use storage::raw::{Checksum, Limits, MemoryQuota, Pair, RawStore, ResponseLimit, Scan, WallClock};
-use storage::{CasOutcome, CompareAndSwap, Modify, Reader, RegionReader};
+use storage::{CasOutcome, RegionReader};
 
 use super::answers::AnswerRoom;
 use super::read_load::LoadSink;
 use super::region_error::Failure;
 use super::shares::Client;
+pub use super::snapshot_storage::{SharedReader, SnapshotStorage};
 use super::ttl_guard::{TtlGuard, admit_ttls, reject_if};
 use super::txn::TxnCommands;
 use super::undetermined::is_undetermined;
-use super::walks::{INLINE_GETS, LONGEST_WALK, Walks, deadline_exceeded};
+use super::walks::{INLINE_GETS, INLINE_PAIRS, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, pages, panics};
 use crate::key_sampler::{Candidate, any_of};
 use crate::metrics::{Command, Metrics};
 use crate::stopwatch::Stopwatch;
+
+const NEVER_WAITS: &str = "invariant: a read from a snapshot never waits";
 
 /// The raw commands of one store. Clones are cheap and share everything.
 #[derive(Clone)]
@@ -203,12 +207,21 @@ impl<S: AnyStorage> RawCommands<S> {
         let RawScanRequest { context, start_key, limit, key_only, cf, reverse, end_key } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let scan = Scan { start_key, end_key, limit: limit as usize, key_only, reverse };
-        let command = move |store: View<S>, ctx| match store.storage().check_start(&ctx, &scan) {
-            Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
-            Err(error) => Some(Err(error)),
+        let command = move |store: View<S>, ctx: &Context| {
+            store.storage().check_start(ctx, &scan)?;
+            store.scan(ctx, &cf, &scan).now_or_never().expect(NEVER_WAITS)
         };
-        let result =
-            self.run_on_snapshot(Command::RawScan, context, sample, quota.client(), Some(quota), command).await;
+        let read = |ctx| async move {
+            if limit <= INLINE_PAIRS {
+                let store = self.view(&ctx, Some(quota)).await?;
+                match with_step_limit(|| command(store, &ctx)) {
+                    Err(storage::Error::ManyRecords) => quota.restart(),
+                    result => return result,
+                }
+            }
+            self.walk(ctx, quota.client(), Some(quota), move |store, ctx| Some(command(store, &ctx))).await
+        };
+        let result = self.run(Command::RawScan, context, sample, |ctx| with_deadline(read(ctx))).await;
         quota.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = pair_fields(result);
         RawScanResponse { region_error, kvs }
@@ -414,25 +427,37 @@ impl<S: AnyStorage> RawCommands<S> {
         T: Send + 'static,
         F: FnOnce(View<S>, Context) -> Option<storage::Result<T>> + Send + 'static,
     {
-        let read = |ctx| async move {
-            let permit = self.walks.turn(client).await?;
-            let RegionReader { reader, start_key, end_key, .. } =
-                self.store.storage().reader(&ctx, ReadFrom::Replica { ts: 0 }).await?;
-            let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };
-            let view = SnapshotStorage { reader: Arc::new(reader), start_key, end_key };
-            let mut store = RawStore::new(view, self.store.limits().clone(), self.clock.clone());
-            if let Some(quota) = quota {
-                store = store.with_quota(self.limited(quota));
-            }
-            let scan = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
-            permit.walk(scan).await?
-        };
-        let limited = |ctx| {
-            tokio::time::timeout(LONGEST_WALK, read(ctx)).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded())))
-        };
-        // Boxed, so that this large future does not enlarge that of every other command.
-        self.run(name, ctx, sample, |ctx| Box::pin(limited(ctx))).await
+        self.run(name, ctx, sample, |ctx| with_deadline(self.walk(ctx, client, quota, command))).await
     }
+
+    async fn walk<T: Send + 'static>(
+        &self,
+        ctx: Context,
+        client: Client,
+        quota: Option<&Arc<AnswerRoom>>,
+        command: impl FnOnce(View<S>, Context) -> Option<storage::Result<T>> + Send + 'static,
+    ) -> storage::Result<T> {
+        let permit = self.walks.turn(client).await?;
+        let store = self.view(&ctx, quota).await?;
+        permit.walk(move || command(store, ctx).expect(NEVER_WAITS)).await?
+    }
+
+    async fn view(&self, ctx: &Context, quota: Option<&Arc<AnswerRoom>>) -> storage::Result<View<S>> {
+        let RegionReader { reader, start_key, end_key, .. } =
+            self.store.storage().reader(ctx, ReadFrom::Replica { ts: 0 }).await?;
+        let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };
+        let snapshot = SnapshotStorage::new(reader, start_key, end_key);
+        let store = RawStore::new(snapshot, self.store.limits().clone(), self.clock.clone());
+        Ok(match quota {
+            Some(quota) => store.with_quota(self.limited(quota)),
+            None => store,
+        })
+    }
+}
+
+/// Boxed, so that this large future does not enlarge that of every other command.
+fn with_deadline<T>(read: impl Future<Output = storage::Result<T>>) -> impl Future<Output = storage::Result<T>> {
+    Box::pin(tokio::time::timeout(LONGEST_WALK, read).map(|it| it.unwrap_or_else(|_| Err(deadline_exceeded()))))
 }
 
 /// A read in a keyspace sees its region's bounds decoded, but clients expect boundaries in `KeyNotInRegion`.
@@ -458,79 +483,3 @@ fn pair_fields(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, V
 
 /// The raw commands on an existing snapshot.
 type View<S> = RawStore<SnapshotStorage<TtlGuard<<RawKeys<S> as AnyStorage>::Reader>>>;
-
-/// A read-only storage that always reads from the same snapshot.
-pub struct SnapshotStorage<R> {
-    reader: Arc<R>,
-    start_key: Bytes,
-    end_key: Bytes,
-}
-
-impl<R> Clone for SnapshotStorage<R> {
-    fn clone(&self) -> Self {
-        Self { reader: self.reader.clone(), start_key: self.start_key.clone(), end_key: self.end_key.clone() }
-    }
-}
-
-impl<R> SnapshotStorage<R> {
-    /// Rejects a reverse scan that starts above the region. The official Rust client (0.4) sends such a scan to the
-    /// region of its lower bound, and would mistake that region's last keys for the last keys of the range.
-    fn check_start(&self, ctx: &Context, scan: &Scan) -> storage::Result<()> {
-        let (key, region_id, start_key, end_key) = (&scan.start_key, ctx.region_id, &self.start_key, &self.end_key);
-        if !scan.reverse || end_key.is_empty() || (!key.is_empty() && key <= end_key) {
-            return Ok(());
-        }
-        let message =
-            format!("a reverse scan starts above region {region_id}; send it to the region of its upper bound");
-        let (key, start_key, end_key) = (key.clone(), start_key.clone(), end_key.clone());
-        let key_not_in_region = Some(errorpb::KeyNotInRegion { key, region_id, start_key, end_key });
-        Err(storage::Error::Region(Box::new(errorpb::Error { message, key_not_in_region, ..Default::default() })))
-    }
-}
-
-/// A shared reader.
-pub struct SharedReader<R>(Arc<R>);
-
-impl<R: Reader> Reader for SharedReader<R> {
-    type Cursor<'a>
-        = R::Cursor<'a>
-    where
-        R: 'a;
-
-    fn get(&self, cf: storage::Cf, key: &[u8]) -> storage::Result<Option<Bytes>> {
-        self.0.get(cf, key)
-    }
-
-    fn cursor(&self, cf: storage::Cf, lower: Option<&[u8]>, upper: Option<&[u8]>) -> storage::Result<R::Cursor<'_>> {
-        self.0.cursor(cf, lower, upper)
-    }
-}
-
-impl<R: Reader + Send + Sync + 'static> storage::kv::KvStorage for SnapshotStorage<R> {
-    type Reader = SharedReader<R>;
-
-    async fn reader(&self, _ctx: &Context, _from: ReadFrom) -> storage::Result<RegionReader<SharedReader<R>>> {
-        let reader = SharedReader(self.reader.clone());
-        Ok(RegionReader { reader, start_key: self.start_key.clone(), end_key: self.end_key.clone(), term: 0 })
-    }
-
-    async fn write(&self, _ctx: &Context, _modifies: Vec<Modify>, _guard: Option<WriteGuard>) -> storage::Result<()> {
-        Err(read_only())
-    }
-
-    async fn compare_and_swap(&self, _ctx: &Context, _cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-        Err(read_only())
-    }
-
-    fn scoped(&self, _scope: Scope) -> Self {
-        self.clone()
-    }
-
-    fn replica(&self) -> impl Replica<Self::Reader> {
-        Unreplicated::default()
-    }
-}
-
-fn read_only() -> storage::Error {
-    storage::Error::Engine { message: "a snapshot is read-only".to_owned() }
-}

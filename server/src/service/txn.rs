@@ -1,8 +1,8 @@
 //! The `Kv*` commands: passes transactional requests to [`storage::txn`], which returns the protocol's own responses.
 //!
-//! Commands on a few keys run on the calling thread. Scans take their snapshot asynchronously and then read it in the
-//! blocking pool. Commands that write many keys run entirely in that pool, as do those whose key turns out to have very
-//! many MVCC records. An [`AnswerRoom`] is the memory quota of one response.
+//! Commands on a few keys, and short scans, run on the calling thread. Other scans take their snapshot asynchronously
+//! and then read it in the blocking pool. Commands that write many keys run entirely in that pool, as do those whose
+//! key turns out to have very many MVCC records. An [`AnswerRoom`] is the memory quota of one response.
 
 use std::any::Any;
 use std::future::poll_fn;
@@ -15,6 +15,7 @@ use coprocessor::Dag;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
+use storage::engine::with_step_limit;
 use storage::ext::async_commit::Timestamps;
 use storage::ext::lock_wait::LockWaits;
 use storage::ext::{RegionCommand, keyspace};
@@ -31,7 +32,7 @@ use storage::txn::{TxnResponse, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited, Inline};
 use super::read_load::LoadSink;
-use super::walks::{INLINE_GETS, Kind, LONGEST_WALK, Walks, deadline_exceeded};
+use super::walks::{INLINE_GETS, INLINE_PAIRS, Kind, LONGEST_WALK, Walks, deadline_exceeded};
 use super::{context, panics};
 use crate::clock::SystemClock;
 #[cfg(not(without_compat))]
@@ -327,6 +328,16 @@ impl<S: AnyStorage> TxnCommands<S> {
                     result => return result,
                 }
             }
+            if let Some(scan) = (&request as &dyn Any).downcast_ref::<ScanRequest>()
+                && scan.limit <= INLINE_PAIRS
+                && scan.sample_step <= 1
+            {
+                let prepared = self.store.prepare(ctx, request.clone()).await?;
+                match with_step_limit(|| prepared.execute(&Inline(quota.clone()))) {
+                    Err(storage::Error::ManyRecords) => quota.restart(),
+                    result => return result,
+                }
+            }
             let permit = self.walks.turn(quota.client()).await?;
             let prepared = self.store.prepare(ctx, request).await?;
             let (_awaited, quota) = (Awaited(&quota), quota.clone());
@@ -405,6 +416,21 @@ mod tests {
         assert!(!hot.is_finished());
         resume.send(()).unwrap();
         assert_eq!(hot.await.unwrap(), GetResponse { not_found: true, ..Default::default() });
+    }
+
+    #[tokio::test]
+    async fn only_a_long_scan_waits_for_the_pool() {
+        let (storage, metrics) = (TestStorage::new(MemEngine::new()), Arc::new(Metrics::new()));
+        let memory = AnswerMemory::new(1 << 20, &metrics);
+        let raw = super::super::raw::RawCommands::new(storage, Limits::default(), Arc::new(SystemClock), 0, metrics);
+        let _all_permits = join_all((0..AT_A_TIME).map(|_| raw.walks.turn(None))).await;
+        for (limit, waits) in [(100, false), (INLINE_PAIRS + 1, true)] {
+            let (commands, quota) = (raw.transactions(), memory.room(None));
+            let scan = commands.run(ScanRequest { limit, version: 9, ..Default::default() }, &quota);
+            assert_eq!(scan.now_or_never().is_none(), waits, "{limit} rows");
+            let scan = raw.scan(RawScanRequest { limit, ..Default::default() }, &quota);
+            assert_eq!(scan.now_or_never().is_none(), waits, "{limit} raw pairs");
+        }
     }
 
     #[tokio::test]

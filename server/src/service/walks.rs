@@ -22,6 +22,8 @@ use crate::blocking::{self, Erased, Work};
 /// A batch get of up to this many keys runs on the calling thread. It usually takes less than a millisecond, and on a
 /// busy machine a low-priority thread may wait a hundred times as long for a core.
 pub(super) const INLINE_GETS: usize = 128;
+/// A scan of up to this many pairs first tries the calling thread, under [`storage::engine::with_step_limit`].
+pub(super) const INLINE_PAIRS: u32 = 256;
 /// Walks of one connection that run at a time.
 pub(super) const AT_A_TIME: usize = 8;
 /// The reads and the writes of all connections that run at a time. The pool has 64 threads.

@@ -10,10 +10,13 @@ pub mod folder;
 pub mod mem;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+mod step_limit;
 pub mod tables;
 
 use bytes::Bytes;
 
+#[doc(hidden)]
+pub use self::step_limit::with_step_limit;
 use crate::{Cf, Result, TableWriter, WriteBatch};
 
 /// What [`Engine::write`] guarantees when it returns.

@@ -3,6 +3,7 @@
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions};
 
 use super::error::from_rocks;
+use crate::engine::step_limit;
 use crate::{Cursor, Error, Result};
 
 /// A cursor over a `RocksEngine` or its snapshot.
@@ -11,15 +12,21 @@ pub struct RocksCursor<'a> {
     iterator: Option<DBRawIteratorWithThreadMode<'a, DB>>,
     /// RocksDB's word since the last move: it is asked several times at each pair, and every call into the library takes its time.
     valid: bool,
+    /// Whether its moves count towards the thread's [step limit](step_limit).
+    is_counted: bool,
 }
 
 impl<'a> RocksCursor<'a> {
     pub(super) fn new(iterator: DBRawIteratorWithThreadMode<'a, DB>) -> Self {
-        Self { iterator: Some(iterator), valid: false }
+        Self { iterator: Some(iterator), valid: false, is_counted: false }
     }
 
     pub(super) fn empty() -> Self {
-        Self { iterator: None, valid: false }
+        Self { iterator: None, valid: false, is_counted: false }
+    }
+
+    pub(super) fn counted(self) -> Self {
+        Self { is_counted: true, ..self }
     }
 }
 
@@ -51,6 +58,14 @@ impl<'a> RocksCursor<'a> {
         if let Some(iterator) = &mut self.iterator {
             go(iterator);
             self.valid = iterator.valid();
+            if self.is_counted {
+                step_limit::take(match iterator.value() {
+                    Some(value) => 1 + value.len() / 1024,
+                    None if iterator.status().is_err_and(|error| error.kind() == ErrorKind::Incomplete) => usize::MAX,
+                    None => 1,
+                });
+                self.valid &= !step_limit::is_reached();
+            }
         }
     }
 }
@@ -100,6 +115,10 @@ impl Cursor for RocksCursor<'_> {
     }
 
     fn status(&self) -> Result<()> {
+        if self.is_counted && step_limit::is_reached() {
+            // After `ManyRecords` the scan would try another cursor.
+            return Err(Error::Stopped);
+        }
         self.iterator.as_ref().map_or(Ok(()), |it| it.status()).map_err(|error| match error.kind() {
             ErrorKind::Incomplete => Error::ManyRecords,
             _ => from_rocks(error),

@@ -10,10 +10,13 @@ use super::cursor::{RocksCursor, passing_options, read_options};
 use super::error::from_rocks;
 use super::preloaded::Preloaded;
 use super::{Inner, RocksEngine};
+use crate::engine::step_limit;
 use crate::{Cf, Cursor, Reader, Result};
 
 /// The deleted or overwritten entries in a row at which a [`Reader::preload`] ends.
 const MAX_SKIPPED: u64 = 8;
+/// The same for a scan with a step limit.
+const MAX_SKIPPED_IN_STEP: u64 = 64;
 
 type BorrowedSnapshot<'a> = rocksdb::Snapshot<'a>;
 
@@ -61,6 +64,9 @@ impl Reader for RocksSnapshot {
     }
 
     fn cursor(&self, cf: Cf, lower: Option<&[u8]>, upper: Option<&[u8]>) -> Result<RocksCursor<'_>> {
+        if step_limit::is_set() {
+            return self.limited_cursor(cf, lower, upper, MAX_SKIPPED_IN_STEP).map(RocksCursor::counted);
+        }
         self.iterate(cf, read_options(lower, upper))
     }
 

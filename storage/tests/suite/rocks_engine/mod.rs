@@ -7,6 +7,8 @@ mod read_costs;
 #[path = "../../support/read_matrix.rs"]
 mod read_matrix;
 mod reclaim;
+#[cfg(not(core_only))]
+mod step_limit;
 mod versions;
 mod wal;
 
