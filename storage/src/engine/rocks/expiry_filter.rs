@@ -1,4 +1,4 @@
-//! Drops expired raw pairs while RocksDB merges table files.
+//! Drops expired raw pairs while RocksDB merges table files, and has it merge the files that are full of them.
 //!
 //! Dropping must not change what any command sees. A command carries its own `now`, and a pair that had not expired at that time
 //! counts as present. So the filter's clock must never run past a time that a command still to be executed may carry:
@@ -11,11 +11,19 @@
 use std::ffi::CStr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rocksdb::CompactionDecision;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
+use super::RocksEngine;
+use super::low_space::MayWrite;
+use super::reclaim::{ALLOWANCE, COST_RATIO};
 use crate::raw::value;
+use crate::{Cf, Cursor, Reader, Result};
+
+/// Less data is left to RocksDB, unless a quarter of this has expired.
+const MIN_READ_BYTES: u64 = 4 << 20;
 
 /// When the engine may drop expired raw pairs for good.
 #[derive(Clone)]
@@ -34,6 +42,43 @@ impl Expiry {
     pub fn new(now: Arc<dyn Fn() -> u64 + Send + Sync>) -> Self {
         Self { now, margin: Self::DEFAULT_MARGIN }
     }
+
+    fn filter(&self) -> ExpiryFilter {
+        ExpiryFilter { expired_at: (self.now)().saturating_sub(self.margin) }
+    }
+}
+
+impl RocksEngine {
+    /// Reads about [`ALLOWANCE`] of raw pairs, and compacts their files if enough have expired. The next call continues
+    /// at `from`.
+    pub(super) fn compact_expired(&self, from: &mut Bytes, may_write: MayWrite) -> Result<()> {
+        let Some(filter) = self.inner.options.expiry.as_ref().map(Expiry::filter) else { return Ok(()) };
+        let start = std::mem::take(from);
+        let (mut cursor, mut read, mut expired) = (self.passing_cursor(Cf::Raw, Some(&start), None)?, 0, 0);
+        cursor.seek_to_first();
+        while cursor.valid() && read < ALLOWANCE {
+            let bytes = (cursor.key().len() + cursor.value().len()) as u64;
+            read += bytes;
+            expired += if filter.drops(cursor.value()) { bytes } else { 0 };
+            cursor.next();
+        }
+        cursor.status()?;
+        if cursor.valid() {
+            *from = Bytes::copy_from_slice(cursor.key());
+        }
+        // It pins the files.
+        drop(cursor);
+        if expired * COST_RATIO < read.max(MIN_READ_BYTES) {
+            return Ok(());
+        }
+        self.flush()?;
+        for table in self.tables(Cf::Raw)? {
+            if start <= table.end && (from.is_empty() || table.start < *from) && self.fits_path(&table, may_write)? {
+                self.compact_keys(Cf::Raw, &table.start, &table.start)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Makes the filter of each compaction; the time is read once a compaction.
@@ -43,7 +88,7 @@ impl CompactionFilterFactory for ExpiryFilterFactory {
     type Filter = ExpiryFilter;
 
     fn create(&mut self, _: CompactionFilterContext) -> ExpiryFilter {
-        ExpiryFilter { expired_at: (self.0.now)().saturating_sub(self.0.margin) }
+        self.0.filter()
     }
 
     fn name(&self) -> &CStr {
@@ -56,13 +101,16 @@ pub(super) struct ExpiryFilter {
     expired_at: u64,
 }
 
+impl ExpiryFilter {
+    /// A value that cannot be decoded stays: readers report it, nothing destroys it.
+    fn drops(&self, stored: &[u8]) -> bool {
+        value::decode(stored).is_ok_and(|(_, expiry)| value::is_expired(expiry, self.expired_at))
+    }
+}
+
 impl CompactionFilter for ExpiryFilter {
     fn filter(&mut self, _level: u32, _key: &[u8], stored: &[u8]) -> CompactionDecision {
-        match value::decode(stored) {
-            Ok((_, expiry)) if value::is_expired(expiry, self.expired_at) => CompactionDecision::Remove,
-            // A value that cannot be decoded stays: readers report it, nothing destroys it.
-            Ok(_) | Err(_) => CompactionDecision::Keep,
-        }
+        if self.drops(stored) { CompactionDecision::Remove } else { CompactionDecision::Keep }
     }
 
     fn name(&self) -> &CStr {

@@ -52,14 +52,18 @@ impl RocksEngine {
             let upper = tables.iter().filter(|upper| may_hide(upper, suspect)).min_by_key(|upper| upper.level);
             let upper = upper.expect("invariant: a suspect has a newer file above it");
             let step = Table { start: (&upper.start).max(&suspect.start).clone(), end: upper.end.clone(), ..*upper };
-            if let Some(unit) = self.update_limits(may_write)?[Cf::Raw as usize].unit
-                && !may_write(self.levels(Cf::Raw, 2 * unit)?.largest_input_on_path(&step, 2 * unit))
-            {
+            if !self.fits_path(&step, may_write)? {
                 break;
             }
             state.debt += self.compact_path(&step.start)?;
         }
         Ok(())
+    }
+
+    /// Whether the disk has space to move the raw data of `step` to the last level.
+    pub(super) fn fits_path(&self, step: &Table, may_write: MayWrite) -> Result<bool> {
+        let Some(unit) = self.update_limits(may_write)?[Cf::Raw as usize].unit else { return Ok(true) };
+        Ok(may_write(self.levels(Cf::Raw, 2 * unit)?.largest_input_on_path(step, 2 * unit)))
     }
 
     /// Compacts the files that cover a key. Returns the bytes that this has written, unless it has freed enough.

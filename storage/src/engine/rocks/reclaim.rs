@@ -36,6 +36,8 @@ pub(super) struct Reclaim {
     /// The unspent allowance; `None` before the first call. It is locked for a whole call.
     allowance: Mutex<Option<u64>>,
     overwrites: Mutex<Overwrites>,
+    /// Where the search for expired pairs continues.
+    expiry_cursor: Mutex<Bytes>,
     counts: Mutex<[TombstoneCounts; Cf::COUNT]>,
     pub limits: Mutex<[Limits; Cf::COUNT]>,
     /// Whether the owner calls [`RocksEngine::fit_compactions`], which lifts the limits when space returns.
@@ -43,8 +45,8 @@ pub(super) struct Reclaim {
 }
 
 impl RocksEngine {
-    /// Flushes recent deletions, and compacts the SST files that hold deleted or overwritten data. Call it about once a
-    /// minute, on a thread that may block for long.
+    /// Flushes recent deletions, and compacts the SST files that hold deleted, overwritten or expired data. Call it about
+    /// once a minute, on a thread that may block for long.
     ///
     /// Before each step it calls `may_write` with the estimated bytes that the step writes. A step that is refused is
     /// left for a later call. During the call, the responses also limit automatic compactions.
@@ -81,7 +83,9 @@ impl RocksEngine {
         drop(removals);
         result?;
         let mut overwrites = self.inner.reclaim.overwrites.lock().unwrap_or_else(PoisonError::into_inner);
-        self.compact_overwritten(&mut overwrites, may_write)
+        self.compact_overwritten(&mut overwrites, may_write)?;
+        let mut expiry_cursor = self.inner.reclaim.expiry_cursor.lock().unwrap_or_else(PoisonError::into_inner);
+        self.compact_expired(&mut expiry_cursor, may_write)
     }
 
     /// Leaves in `pending` what is not done, also after an error.

@@ -1,5 +1,10 @@
 //! The space of deleted data returns without further writes, and range tombstones do not pile up in memory.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use storage::engine::rocks::Expiry;
+use storage::raw::value;
 use storage::{Cf, Durability, Engine, Reader, RocksEngine, RocksOptions, WriteBatch};
 use tempfile::TempDir;
 
@@ -30,6 +35,23 @@ fn filled(directory: &TempDir) -> RocksEngine {
 /// How many values the SST files have space for.
 fn stored(engine: &RocksEngine) -> u64 {
     engine.table_bytes(Cf::Raw).unwrap() / VALUE_BYTES
+}
+
+#[test]
+fn expired_pairs_free_their_space_after_the_margin() {
+    let (directory, clock) = (TempDir::new().unwrap(), Arc::new(AtomicU64::new(0)));
+    let time = clock.clone();
+    let expiry = Some(Expiry { now: Arc::new(move || time.load(Ordering::Relaxed)), margin: 100 });
+    let options = RocksOptions { compression: false, expiry, ..RocksOptions::kv() };
+    let engine = RocksEngine::open(directory.path(), options).unwrap();
+    let value = |n| value::encode(&[1; VALUE_BYTES as usize], if n % 10 == 0 { value::NEVER } else { 50 });
+    write(&engine, |batch| (0..KEYS).for_each(|n| batch.put(Cf::Raw, key(n), value(n))));
+    engine.compact(Cf::Raw).unwrap();
+    for (now, left) in [(149, 1000), (150, 100)] {
+        clock.store(now, Ordering::Relaxed);
+        engine.reclaim_space(&|_| true).unwrap();
+        assert!((left..left + 20).contains(&stored(&engine)), "at {now}: {}", stored(&engine));
+    }
 }
 
 #[test]
