@@ -30,6 +30,9 @@ pub const ETCD_PIECES: u32 = 8;
 /// The format in which each scheduler stores how far the others' logs have reached, and whether its own is outdated.
 pub const SCHEDULER_WITNESSES: u32 = 9;
 
+/// The format from which every store commits a blind write above the versions that it has passed.
+pub const BLIND_WRITES: u32 = 9;
+
 /// The format of this version.
 pub const CURRENT: u32 = SCHEDULER_WITNESSES;
 

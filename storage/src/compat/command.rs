@@ -54,7 +54,7 @@ impl<'a, R: Reader> Input<'a, R> {
 
     fn convert(&self, orphans: Option<&'a Orphans>) -> command::Input<'a, R> {
         let Self { region, locks, ctx, room, promise } = *self;
-        command::Input { region, locks, ctx, quota: room, min_commit_ts: promise, orphans }
+        command::Input { region, locks, ctx, quota: room, min_commit_ts: promise, passes_versions: false, orphans }
     }
 }
 
@@ -212,7 +212,7 @@ pub trait Command: Clone + Send + Sync + 'static {
 
     #[doc(hidden)]
     fn compat_execute<R: Reader>(mut self, input: &command::Input<'_, R>) -> Executed<Self::Answer> {
-        let command::Input { region, locks, ctx, quota, min_commit_ts, orphans } = *input;
+        let command::Input { region, locks, ctx, quota, min_commit_ts, orphans, .. } = *input;
         let input = Input { region, locks, ctx, room: quota, promise: min_commit_ts };
         if let Some(orphans) = orphans {
             self.detect_orphan(orphans, &input)?;

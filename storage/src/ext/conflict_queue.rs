@@ -109,7 +109,11 @@ pub(crate) fn before_write(ext: &Extensions, ctx: &kvrpcpb::Context, plan: &Plan
         if let Some(contended) = state.keys.get_mut(key).filter(|contended| contended.is_taken) {
             let has_retries = std::mem::take(&mut contended.has_lost_retry) || may_be_retry(ctx, plan);
             contended.streak = HOT_STREAK.min(contended.streak + u32::from(has_retries));
-            state.pass_turn(key, timer);
+            // The holder has just taken the turn from this writer. Otherwise it would lose to every faster retry.
+            let is_overtaken = contended.is_hot() && contended.holder.is_some_and(|holder| holder < ctx.task_id);
+            if !is_overtaken {
+                state.pass_turn(key, timer);
+            }
         }
     }
 }

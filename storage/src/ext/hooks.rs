@@ -9,13 +9,13 @@
 //! | | `around_latches` | `watchdog` |
 //! | | `on_latch_wait` | `stages` |
 //! | | `before_snapshot` | `flashback`, `in_memory_locks`, `stale_read` |
-//! | | `after_snapshot` | `async_commit` |
+//! | | `after_snapshot` | `async_commit`, `blind_writes` |
 //! | | `before_execute` | `pipelined`, `preload`, `shared_locks` |
 //! | | `check_result` | `gc`, `lock_wait`, `shared_locks` |
 //! | | `after_execute` | `last_change` |
 //! | | `before_write` | `conflict_queue`, `flashback`, `in_memory_locks`, `lock_wait`; full disks |
 //! | each batch of locks | `batch_size` | `batch_sizes` |
-//! | each failed request | `before_response` | `conflict_queue` |
+//! | each failed request | `before_response` | `blind_writes`, `conflict_queue` |
 //! | | `on_error` | corruption reports |
 //! | `Prewrite` | `before_prewrite` | `async_commit` |
 //! | | `before_prewrite_key` | `shared_locks` |
@@ -34,8 +34,6 @@ use proto::kvrpcpb::{Context, LockInfo};
 
 pub(crate) use super::async_commit::{PendingCommit, prewrite::before_prewrite};
 pub(crate) use super::batch_sizes::batch_size;
-#[cfg(not(core_only))]
-pub(crate) use super::conflict_queue::before_response;
 use super::in_memory_locks::LockSnapshot;
 #[cfg(not(core_only))]
 pub(crate) use super::lock_wait::retry::before_first_attempt;
@@ -124,13 +122,12 @@ pub(crate) async fn after_snapshot(
     plan: &Plan,
     term: u64,
 ) -> Result<Option<PendingCommit>> {
-    match plan.ext.min_commit_ts {
-        Some(least) => {
-            ext.watched(ctx.region_id, Wait::Scheduler, ext.concurrency.begin_commit(ctx, term, &plan.keys, least))
-                .await?
-        }
-        None => Ok(None),
-    }
+    let Some(least) = plan.ext.min_commit_ts else { return Ok(None) };
+    let begin = ext.concurrency.begin_commit(ctx, term, &plan.keys, least);
+    let Some(pending) = ext.watched(ctx.region_id, Wait::Scheduler, begin).await?? else { return Ok(None) };
+    #[cfg(not(core_only))]
+    let pending = pending.passing_versions(super::blind_writes::may_pass_versions(ext, plan));
+    Ok(Some(pending))
 }
 
 /// Adds shared and flushed locks to `locks`, and makes a request for shared locks yield to waiting writers.
@@ -223,6 +220,13 @@ fn admit_during_flashback<S: AnyStorage>(storage: &mut Cow<'_, S>, ctx: &Context
     if super::flashback::is_admitted(ctx, plan) {
         *storage = Cow::Owned(storage.scoped(Scope::Flashback(proto::flashback::ANY)));
     }
+}
+
+/// Notes a write conflict, and may delay the response that reports it.
+#[cfg(not(core_only))]
+pub(crate) async fn before_response(ext: &Extensions, ctx: &Context, plan: &Plan, error: Option<&Error>) {
+    super::blind_writes::before_response(ext, plan, error);
+    super::conflict_queue::before_response(ext, ctx, plan, error).await;
 }
 
 /// Reports corruption to the storage, because other replicas may have the data. Returns the error for the client.

@@ -31,6 +31,8 @@
 pub mod async_commit;
 pub mod batch_sizes;
 #[cfg(not(core_only))]
+mod blind_writes;
+#[cfg(not(core_only))]
 mod change_feed;
 #[cfg(not(core_only))]
 mod conflict_queue;
@@ -86,6 +88,8 @@ pub(crate) struct Extensions {
     waits: lock_wait::LockWaits,
     #[cfg(not(core_only))]
     conflicts: conflict_queue::ConflictQueues,
+    #[cfg(not(core_only))]
+    checked_keys: blind_writes::CheckedKeys,
     /// Without a timer, no request waits for another transaction.
     #[cfg(not(core_only))]
     timer: Option<std::sync::Arc<dyn lock_wait::Timer>>,

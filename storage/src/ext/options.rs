@@ -26,6 +26,9 @@ pub struct Options {
     /// Whether it is the only write request of its transaction, so that delaying it blocks no other.
     #[cfg(not(core_only))]
     pub(crate) holds_no_locks: bool,
+    /// Whether it asks to pass newer versions, because its transaction has read nothing.
+    #[cfg(not(core_only))]
+    pub(crate) is_blind: bool,
 }
 
 /// How a request waits for a blocking lock.
@@ -49,6 +52,8 @@ impl Options {
             min_commit_ts: requested_min_commit_ts(request),
             #[cfg(not(core_only))]
             holds_no_locks: request.try_one_pc && request.for_update_ts == 0,
+            #[cfg(not(core_only))]
+            is_blind: request.try_one_pc && request.skip_constraint_check,
             ..Self::default()
         }
     }

@@ -64,6 +64,8 @@ pub struct Input<'a, R> {
     pub quota: &'a dyn MemoryQuota,
     /// For extensions: the lowest commit timestamp that the store grants a prewrite that skips the second phase.
     pub min_commit_ts: Option<u64>,
+    /// For extensions: whether the prewrite is a blind write that need not conflict with newer versions.
+    pub(crate) passes_versions: bool,
     /// For extensions: the transactions that earlier status checks did not find.
     pub(crate) orphans: Option<&'a Orphans>,
 }
@@ -76,7 +78,7 @@ impl<'a, R: Reader> Input<'a, R> {
         ctx: &'a Context,
         quota: &'a dyn MemoryQuota,
     ) -> Self {
-        Self { region, locks, ctx, quota, min_commit_ts: None, orphans: None }
+        Self { region, locks, ctx, quota, min_commit_ts: None, passes_versions: false, orphans: None }
     }
 
     /// Creates an [`MvccTxn`] on the snapshot for the transaction that started at `start_ts`.

@@ -72,7 +72,9 @@ pub(super) struct Attempt<R> {
 impl<R: Reader> Attempt<R> {
     pub fn input<'a>(&'a self, ext: &'a Extensions, ctx: &'a Context, quota: &'a dyn MemoryQuota) -> Input<'a, R> {
         let min_commit_ts = self.pending.as_ref().map(|pending| pending.ts);
-        Input { region: &self.region, locks: &self.locks, ctx, quota, min_commit_ts, orphans: Some(&ext.orphans) }
+        let passes_versions = self.pending.as_ref().is_some_and(|pending| pending.passes_versions);
+        let orphans = Some(&ext.orphans);
+        Input { region: &self.region, locks: &self.locks, ctx, quota, min_commit_ts, passes_versions, orphans }
     }
 }
 

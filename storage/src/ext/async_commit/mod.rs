@@ -117,8 +117,18 @@ const MAX_SYNCED: usize = 1 << 18;
 pub(crate) struct PendingCommit {
     /// The transaction is committed at this timestamp or later.
     pub(crate) ts: u64,
+    /// Whether it is a blind write that need not conflict with newer versions.
+    pub(crate) passes_versions: bool,
     keys: Vec<Bytes>,
     concurrency: Concurrency,
+}
+
+#[cfg(not(core_only))]
+impl PendingCommit {
+    pub(super) fn passing_versions(mut self, passes_versions: bool) -> Self {
+        self.passes_versions = passes_versions;
+        self
+    }
 }
 
 impl Concurrency {
@@ -229,7 +239,7 @@ impl Concurrency {
         let Some(max_ts) = state.max_ts.get(KeyScope::of(ctx.region_epoch)) else { return Ok(None) };
         let ts = least.max(max_ts + 1);
         state.pending.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
-        Ok(Some(PendingCommit { ts, keys: keys.to_vec(), concurrency: self.clone() }))
+        Ok(Some(PendingCommit { ts, passes_versions: false, keys: keys.to_vec(), concurrency: self.clone() }))
     }
 }
 

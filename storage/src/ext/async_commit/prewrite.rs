@@ -6,6 +6,9 @@
 //!
 //! Both fall back to two-phase commit if the store cannot choose a timestamp within the client's `max_commit_ts`. Both
 //! timestamps in the response are then 0: the official Go client takes anything else for an error.
+//!
+//! Here `skip_constraint_check` holds only for a blind write whose commit timestamp is above all records of its keys.
+//! Any other could replace a version, or hide behind one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
@@ -33,6 +36,7 @@ pub(crate) fn before_prewrite<R: Reader>(
     request: &mut PrewriteRequest,
     input: &Input<'_, R>,
 ) -> Result<Option<(PrewriteResponse, Vec<Modify>)>> {
+    let skips_commit = request.use_async_commit || request.try_one_pc;
     if let Some(min_commit_ts) = input.min_commit_ts {
         let least = requested_min_commit_ts(request).unwrap_or_default();
         let original = std::mem::replace(&mut request.min_commit_ts, min_commit_ts);
@@ -42,6 +46,7 @@ pub(crate) fn before_prewrite<R: Reader>(
             return Ok(None);
         }
         let mut txn = input.txn(request.start_version);
+        request.skip_constraint_check = input.passes_versions && is_above_all_records(&txn, request, min_commit_ts)?;
         let executed = match prewrite_all(&mut txn, request, input.quota)? {
             Break(response) => Some((response, Vec::new())),
             Continue(locked) if locked.has_lost_locks => None,
@@ -53,7 +58,18 @@ pub(crate) fn before_prewrite<R: Reader>(
         request.min_commit_ts = original;
     }
     (request.use_async_commit, request.try_one_pc) = (false, false);
+    // The scheduler's next timestamp may equal the commit timestamp that this store chose last.
+    request.skip_constraint_check &= !skips_commit;
     Ok(None)
+}
+
+fn is_above_all_records<R: Reader>(txn: &MvccTxn<'_, R>, request: &PrewriteRequest, commit_ts: u64) -> Result<bool> {
+    for mutation in &request.mutations {
+        if txn.newest_write(&Key::new(&mutation.key))?.is_some_and(|(newest, _)| newest >= commit_ts) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The response and the changes once `txn` has locked all keys; `None` if the client must commit in two phases.

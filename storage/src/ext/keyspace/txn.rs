@@ -108,6 +108,7 @@ async fn run_hidden<S: AnyStorage, C: AnyCommand>(
         ctx,
         quota,
         min_commit_ts: None,
+        passes_versions: false,
         orphans: Some(&store.ext.orphans),
     };
     let rejection = command.callbacks().reject;
