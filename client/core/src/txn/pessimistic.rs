@@ -42,10 +42,7 @@ impl<C: Cluster> Transaction<C> {
         let Some(first) = wanted.first() else { return Ok(()) };
         let primary = self.primary.clone().unwrap_or_else(|| first.clone());
         self.unconfirmed.extend(wanted.iter().cloned());
-        let mut requested = self.request_locks(&primary, &wanted, return_values).await;
-        if self.is_strict && requested.is_ok() {
-            requested = Box::pin(self.reconcile_locks(&wanted, return_values)).await.and(requested);
-        }
+        let requested = self.request_in_parts(&primary, &wanted, return_values).await;
         let mut values =
             requested.inspect_err(|_| self.release_unconfirmed()).map_err(|error| largest.explain(error))?;
         for key in wanted {
@@ -56,6 +53,33 @@ impl<C: Cluster> Transaction<C> {
         (self.primary, self.for_update_ts) = (Some(primary), self.requested_ts);
         self.stay_alive();
         Ok(())
+    }
+
+    /// Locks all keys at once, or else part after part, as many as their values fit into a response.
+    async fn request_in_parts(
+        &mut self,
+        primary: &Bytes,
+        mut wanted: &[Bytes],
+        return_values: bool,
+    ) -> Result<BTreeMap<Bytes, Bytes>> {
+        let (mut values, mut part_len, mut heartbeats) = (BTreeMap::new(), wanted.len(), None);
+        while !wanted.is_empty() {
+            let (part, rest) = wanted.split_at(part_len.min(wanted.len()));
+            match self.request_locks(primary, part, return_values).await {
+                Err(error) if error.is_response_too_large() && part.len() > 1 => part_len = part.len().div_ceil(4),
+                found => {
+                    values.append(&mut found?);
+                    if self.is_strict {
+                        Box::pin(self.reconcile_locks(part, return_values)).await?;
+                    }
+                    if !rest.is_empty() {
+                        heartbeats.get_or_insert_with(|| self.heartbeats_for(primary));
+                    }
+                    wanted = rest;
+                }
+            }
+        }
+        Ok(values)
     }
 
     async fn request_locks(
@@ -190,7 +214,10 @@ impl<C: Cluster> Transaction<C> {
 
     /// Sends heartbeats while the result exists.
     pub(super) fn heartbeats(&self) -> Option<Arc<()>> {
-        let (Some(primary), None) = (&self.primary, &self.heartbeat_guard) else { return self.heartbeat_guard.clone() };
+        self.heartbeat_guard.clone().or_else(|| Some(self.heartbeats_for(self.primary.as_ref()?)))
+    }
+
+    fn heartbeats_for(&self, primary: &Bytes) -> Arc<()> {
         let guard = Arc::new(());
         let (is_alive, sender, began) = (Arc::downgrade(&guard), self.sender().clone(), self.began);
         let (primary, start_version) = (primary.clone(), self.start_ts());
@@ -211,7 +238,7 @@ impl<C: Cluster> Transaction<C> {
                 let _late = sender.ask_key(&primary, &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
             }
         }));
-        Some(guard)
+        guard
     }
 }
 

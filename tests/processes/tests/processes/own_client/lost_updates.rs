@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use client::{CallError, Database, KeyRange, Mode};
 use futures_util::TryStreamExt;
-use test_cluster::Cluster;
+use proto::kvrpcpb::BatchGetRequest;
+use test_cluster::{Cluster, rpc};
 
 use super::one_store;
 
@@ -91,16 +92,21 @@ async fn transact_retries_also_if_the_key_is_locked_or_inserted_after_the_read()
     assert!(db.client().counters().transaction_retries >= 3);
 }
 
+const SMALL_RESPONSES: &str =
+    "[raftstore]\nmax-entry-size = '1MiB'\n[server]\ngrpc-max-message-size = '2MiB'\nresponse-memory = '6MiB'";
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_values_may_exceed_the_size_of_a_response() {
-    let config =
-        "[raftstore]\nmax-entry-size = '1MiB'\n[server]\ngrpc-max-message-size = '2MiB'\nresponse-memory = '6MiB'";
-    let cluster = Cluster::start_with(one_store().store_config(config)).await;
+    let cluster = Cluster::start_with(one_store().store_config(SMALL_RESPONSES)).await;
     let (client, keys) = (cluster.client().await.transactions(), ["a", "b", "c", "d"]);
     client.load(keys.map(|key| (key.into(), Some(vec![0; 900_000].into())))).await.unwrap();
     for is_changed in [true, false] {
         let mut txn = client.begin(Mode::PESSIMISTIC).await.unwrap();
-        assert_eq!(client.snapshot_at(txn.start_ts()).batch_get(keys).await.unwrap().len(), keys.len());
+        let located = cluster.locate(b"a").await;
+        let (context, version) = (Some(located.context()), txn.start_ts());
+        let request = BatchGetRequest { context, keys: keys.map(Into::into).into(), version, ..Default::default() };
+        let response = rpc::store_client(&located.address).await.unwrap().kv_batch_get(request).await.unwrap();
+        assert!(response.into_inner().error.unwrap().abort.contains("too large"), "the values fit a response");
         if is_changed {
             client.load([("d".into(), Some(vec![1; 900_000].into()))]).await.unwrap();
         }
@@ -114,6 +120,18 @@ async fn the_old_values_may_exceed_the_size_of_a_response() {
             "{result:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_locked_values_may_exceed_the_size_of_a_response() {
+    let cluster = Cluster::start_with(one_store().store_config(SMALL_RESPONSES)).await;
+    let (client, keys) = (cluster.client().await.transactions(), ["a", "b", "c", "d", "e"]);
+    client.load(keys.map(|key| (key.into(), Some(key.repeat(900_000).into())))).await.unwrap();
+    let mut txn = client.begin(Mode::PESSIMISTIC).await.unwrap();
+    let values = txn.lock(keys).await.unwrap();
+    assert!(values.into_values().eq(keys.map(|key| key.repeat(900_000))));
+    assert_eq!(cluster.client().await.maintenance().locks(.., 10).await.unwrap().len(), keys.len());
+    txn.commit().await.unwrap();
 }
 
 /// Books a seat unless one is taken. All bookings hold one key, and a rival's commits after this one has begun.
