@@ -144,6 +144,7 @@ mod down_stores;
 mod error;
 mod etcd;
 mod features;
+mod gathering;
 mod goals;
 mod health;
 mod keyspace;

@@ -27,6 +27,8 @@ use tonic::client::Grpc;
 use tonic::codec::EncodeBuf;
 use tonic::{Code, Status};
 
+use crate::BoxFuture;
+use crate::gathering::Gathering;
 use crate::health::Health;
 use crate::store_links::{Route, StoreChannel};
 
@@ -197,7 +199,8 @@ async fn carry(
     connection: Arc<SetOnce<Result<(), String>>>,
 ) {
     let waiting = Waiting::default();
-    let outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
+    let outbox =
+        Outbox { queue, next: Vec::new(), gathering: Gathering::default(), pause: None, waiting: waiting.clone() };
     let mut connected = route.connect().await;
     if let Some(health) = health {
         connected = health.check(connected, &route).await;
@@ -232,6 +235,8 @@ struct Outbox {
     queue: mpsc::Receiver<Call>,
     /// Those that were taken from the queue and found no place in a message yet.
     next: Vec<Call>,
+    gathering: Gathering,
+    pause: Option<BoxFuture<'static, ()>>,
     waiting: Waiting,
 }
 
@@ -273,9 +278,19 @@ impl Stream for Outbox {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         loop {
-            if this.next.is_empty() && ready!(this.queue.poll_recv_many(cx, &mut this.next, TOGETHER)) == 0 {
-                return Poll::Ready(None);
+            if this.next.is_empty() {
+                if ready!(this.queue.poll_recv_many(cx, &mut this.next, TOGETHER)) == 0 {
+                    return Poll::Ready(None);
+                }
+                this.pause = this.gathering.pause().map(|pause| Box::pin(pause) as _);
             }
+            if let Some(pause) = &mut this.pause {
+                ready!(pause.as_mut().poll(cx));
+                this.pause = None;
+                let room = TOGETHER - this.next.len();
+                this.next.extend(std::iter::from_fn(|| this.queue.try_recv().ok()).take(room));
+            }
+            this.gathering.on_batch(this.next.len());
             let message = this.message();
             if message.as_ref().is_none_or(|message| !message.requests.is_empty()) {
                 return Poll::Ready(message);

@@ -15,6 +15,7 @@ use tonic::Streaming;
 use crate::backoff::Backoff;
 use crate::connection::{CALL_TIMEOUT, Connection, PATIENCE, checked};
 use crate::error::{Error, Result};
+use crate::gathering::Gathering;
 
 const METHOD: &str = "Tso";
 /// Largest request of one caller, and most timestamps that one round trip fetches (2^18 exist in a millisecond).
@@ -60,7 +61,11 @@ struct TsoStream {
 
 async fn serve(connection: Arc<Connection>, mut wishes: mpsc::Receiver<Wish>) {
     let (mut stream, mut moves) = (None, connection.moves());
+    let mut gathering = Gathering::default();
     while let Some(first) = wishes.recv().await {
+        if let Some(pause) = gathering.pause() {
+            pause.await;
+        }
         let mut total = first.count;
         let mut batch = vec![first];
         while total + MAX_COUNT <= MAX_BATCH
@@ -69,6 +74,7 @@ async fn serve(connection: Arc<Connection>, mut wishes: mpsc::Receiver<Wish>) {
             total += wish.count;
             batch.push(wish);
         }
+        gathering.on_batch(batch.len());
         let fetched = loop {
             tokio::select! {
                 biased;
