@@ -1,4 +1,4 @@
-//! Learns whether the cluster has write sessions, and the time with which to stamp them.
+//! Learns the cluster's format, and the time with which to stamp write sessions.
 //!
 //! Owner: shared by a client and its clones. Invariant: only a client that has never reached the scheduler waits for
 //! it, so raw writes continue while the scheduler is down.
@@ -9,7 +9,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use proto::featurepb::{GetFeaturesRequest, features_client::FeaturesClient};
+use proto::featurepb::{FeaturesResponse, GetFeaturesRequest, features_client::FeaturesClient};
 use proto::format;
 use tokio::sync::OnceCell;
 use tonic::Code;
@@ -25,6 +25,7 @@ const FORMAT_CHECK: Duration = Duration::from_secs(2);
 const TIME_CHECK: Duration = Duration::from_secs(60);
 
 struct Reading {
+    format: u32,
     /// The time at `taken_at`; `None` if the cluster has no sessions.
     time: Option<Duration>,
     taken_at: Instant,
@@ -34,17 +35,17 @@ impl Reading {
     fn take(scheduler: &SchedulerClient, had_sessions: bool) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
             if !had_sessions && is_behind_old_follower(scheduler).await? {
-                return Ok(Self { time: None, taken_at: Instant::now() });
+                return Ok(Self { format: format::FIRST, time: None, taken_at: Instant::now() });
             }
-            let time = match tokio::try_join!(scheduler.get_features(), scheduler.tso(1)) {
-                Ok((features, ts)) => {
-                    (features.format >= format::WRITE_SESSIONS).then(|| Duration::from_millis(ts.physical as u64))
+            let (format, time) = match tokio::try_join!(scheduler.get_features(), scheduler.tso(1)) {
+                Ok((FeaturesResponse { format, .. }, ts)) => {
+                    (format, (format >= format::WRITE_SESSIONS).then(|| Duration::from_millis(ts.physical as u64)))
                 }
                 // Earlier releases show the features only to operators.
-                Err(Error::Status { code: Code::PermissionDenied, .. }) => None,
+                Err(Error::Status { code: Code::PermissionDenied, .. }) => (format::FIRST, None),
                 Err(error) => return Err(error),
             };
-            Ok(Self { time, taken_at: Instant::now() })
+            Ok(Self { format, time, taken_at: Instant::now() })
         })
     }
 }
@@ -70,15 +71,23 @@ fn lock(reading: &Mutex<Reading>) -> MutexGuard<'_, Reading> {
 pub(crate) struct SessionClock(OnceCell<Arc<Mutex<Reading>>>);
 
 impl SessionClock {
+    pub(crate) async fn format(&self, scheduler: &SchedulerClient) -> Result<u32> {
+        Ok(lock(self.reading(scheduler).await?).format)
+    }
+
     /// The time for a stamp, if the cluster has sessions.
     pub(crate) async fn time(&self, scheduler: &SchedulerClient) -> Result<Option<Duration>> {
+        let reading = lock(self.reading(scheduler).await?);
+        Ok(reading.time.map(|time| time + reading.taken_at.elapsed()))
+    }
+
+    async fn reading(&self, scheduler: &SchedulerClient) -> Result<&Mutex<Reading>> {
         let first = || async {
             let reading = Arc::new(Mutex::new(Reading::take(scheduler, false).await?));
             tokio::spawn(refresh(Arc::downgrade(&reading), scheduler.clone()));
             Ok::<_, Error>(reading)
         };
-        let reading = lock(self.0.get_or_try_init(first).await?);
-        Ok(reading.time.map(|time| time + reading.taken_at.elapsed()))
+        Ok(self.0.get_or_try_init(first).await?)
     }
 }
 

@@ -291,6 +291,10 @@ impl Cluster for Stores {
         self.session_clock.time(&self.scheduler).await.map_err(failed_lookup)
     }
 
+    async fn has_blind_writes(&self) -> bool {
+        self.session_clock.format(&self.scheduler).await.is_ok_and(|format| format >= proto::format::BLIND_WRITES)
+    }
+
     async fn wait_for_connection(&self, store: u64) -> Result<(), Unreachable> {
         if self.links.is_connected(store) {
             return Ok(());

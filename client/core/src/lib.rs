@@ -139,6 +139,11 @@ pub trait Cluster: Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
+    /// Whether all stores can commit a [blind write](TxnClient::write) without a conflict check. Each calls this.
+    fn has_blind_writes(&self) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
+
     /// Waits for a connection to a store. A call whose deadline passes meanwhile has certainly not been applied.
     fn wait_for_connection(&self, _store: u64) -> impl Future<Output = Result<(), Unreachable>> + Send {
         std::future::ready(Ok(()))

@@ -99,6 +99,15 @@ impl Database {
         }
     }
 
+    /// Writes a value that depends on no read, in a transaction of its own. Such writes of one key do not conflict with
+    /// each other, so this is faster than [`transact`](Self::transact) on a contended key.
+    ///
+    /// # Errors
+    /// Those of `transact`.
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        boxed(self.client.transactions().write([(owned(key), Some(owned(value)))])).await
+    }
+
     /// A consistent view of the transactional data, with every transaction that was committed before the call.
     ///
     /// # Errors

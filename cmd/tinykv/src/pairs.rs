@@ -215,22 +215,11 @@ pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(KeyRange::prefix(prefix).end).filter(|end| !end.is_empty())
 }
 
-/// Sets or deletes keys in one transaction. It has read nothing, so a conflict only repeats it.
+/// Sets or deletes keys in one transaction.
 async fn write_blindly(client: &Client, keys: &[Bytes], value: Option<&Bytes>) -> Result<Outcome> {
-    let transactions = client.transactions();
-    let written = transactions.transact(Mode::OPTIMISTIC, |txn| {
-        let (keys, value) = (keys.to_vec(), value.cloned());
-        Box::pin(async move {
-            for key in keys {
-                match &value {
-                    Some(value) => txn.put(key, value.clone()).await?,
-                    None => txn.delete(key).await?,
-                }
-            }
-            Ok(Outcome::Written)
-        })
-    });
-    written.await.map_err(Error::of_write)
+    let writes = Vec::from_iter(keys.iter().map(|key| (key.clone(), value.cloned())));
+    client.transactions().write(writes).await.map_err(Error::of_write)?;
+    Ok(Outcome::Written)
 }
 
 impl Operation {

@@ -45,6 +45,13 @@ impl<C: Cluster> Attempts<C> {
         Ok(txn)
     }
 
+    /// Begins the next attempt of an optimistic transaction that will only put and delete, and already knows what.
+    pub async fn begin_blind(&mut self) -> Result<Transaction<C>> {
+        let mut txn = self.begin().await?;
+        txn.is_blind = self.client.sender.cluster().has_blind_writes().await;
+        Ok(txn)
+    }
+
     /// Begins the next attempt, which has the guarantees of an optimistic transaction even in the pessimistic mode.
     ///
     /// After a conflict it first takes the previous attempt's locks, or every wait for a busy key would outdate its

@@ -117,7 +117,7 @@ impl<C: Cluster> Transaction<C> {
             self.stay_alive();
         }
         let is_async = self.can_use_async_commit();
-        let min_commit_ts = match is_async {
+        let min_commit_ts = match is_async && !self.is_blind {
             // After every commit that was acknowledged before, even if the stores of these keys have not seen it.
             true => self.sender().timestamp(budget).await? + 1,
             // Any value lets readers push the commit timestamp, and pass the locks instead of waiting.
@@ -234,6 +234,8 @@ impl<C: Cluster> Transaction<C> {
     fn final_error(&self, error: KeyError, budget: &Budget) -> Result<Error> {
         match Error::of_key(self.start_ts(), error) {
             error @ Error::Refused(_) if budget.is_in_doubt => Err(error),
+            // A later copy of a blind write may pass the version that has stopped this one.
+            error @ Error::Conflict { .. } if budget.is_in_doubt && self.is_blind => Err(error),
             error => Ok(error),
         }
     }
@@ -246,6 +248,7 @@ impl<C: Cluster> Transaction<C> {
             false => Vec::new(),
         };
         let asserts = part.iter().any(|item| item.mutation.assertion() != Assertion::None);
+        let try_one_pc = is_async && part.len() == self.buffer.len();
         let check = PessimisticAction::DoPessimisticCheck as i32;
         PrewriteRequest {
             context: Some(Context { task_id: self.task_id, ..Default::default() }),
@@ -259,7 +262,8 @@ impl<C: Cluster> Transaction<C> {
             for_update_ts: self.for_update_ts,
             min_commit_ts,
             use_async_commit: is_async,
-            try_one_pc: is_async && part.len() == self.buffer.len(),
+            try_one_pc,
+            skip_constraint_check: try_one_pc && self.is_blind,
             assertion_level: if asserts { AssertionLevel::Strict } else { AssertionLevel::Off } as i32,
             ..Default::default()
         }

@@ -26,6 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::kvrpcpb::{KeyError, Mutation, write_conflict};
 
+use self::buffer::Write;
 use crate::error::{Error, Result};
 use crate::replica::ReadPolicy;
 use crate::sender::{Item, Sender};
@@ -109,6 +110,26 @@ impl<C: Cluster> TxnClient<C> {
     /// Returns the snapshot at a past timestamp, without a request. Its reads fail once GC has passed `ts`.
     pub fn snapshot_at(&self, ts: u64) -> Snapshot<C> {
         Snapshot::new(self.sender.clone(), ts)
+    }
+
+    /// Writes each value, or deletes the key for `None`, in one transaction. The last write of a key wins.
+    ///
+    /// This is a *blind write*: it depends on no read, so it is ordered after concurrent writers of its keys instead of
+    /// conflicting with them. If the values depend on what the application has read, use [`transact`](Self::transact).
+    ///
+    /// # Errors
+    /// Those of `transact`.
+    pub async fn write(&self, writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<()> {
+        let (writes, mut attempts) = (Vec::from_iter(writes), Attempts::new(self.clone(), Mode::OPTIMISTIC));
+        loop {
+            let mut txn = attempts.begin_blind().await?;
+            for (key, value) in writes.iter().cloned() {
+                txn.buffer.set(key, value.map_or(Write::Delete, Write::Put));
+            }
+            if attempts.commit(txn).await? {
+                return Ok(());
+            }
+        }
     }
 
     /// Runs `work` in a transaction, commits it, and returns the value of `work`.

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::Args;
-use client::{Client, Mode};
+use client::Client;
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::JoinSet;
@@ -143,13 +143,7 @@ impl Bench {
             bar.inc(pairs.len() as u64);
             match self.txn {
                 false => client.raw().batch_put(pairs).await?,
-                true => {
-                    let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
-                    for (key, value) in pairs {
-                        txn.put(key, value).await?;
-                    }
-                    txn.commit().await?;
-                }
+                true => client.transactions().write(pairs.into_iter().map(|(key, value)| (key, Some(value)))).await?,
             }
         }
         bar.finish_and_clear();
@@ -162,11 +156,7 @@ impl Bench {
         for first in (0..count).step_by(BATCH as usize) {
             let keys = (first..count.min(first + BATCH)).map(|number| records.key(number));
             if self.txn {
-                let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
-                for key in keys {
-                    txn.delete(key).await?;
-                }
-                txn.commit().await?;
+                client.transactions().write(keys.map(|key| (key, None))).await?;
             } else {
                 client.raw().batch_delete(keys).await?;
             }

@@ -122,14 +122,15 @@ impl Step {
         match self {
             Self::Read(number) => client.snapshot().await?.get(records.key(*number)).await.map(drop),
             Self::Scan(number, count) => drained(client.snapshot().await?.scan(records.key(*number)..), *count).await,
-            Self::Update(number) | Self::Insert(number) | Self::Change(number) => {
-                let (key, reads) = (records.key(*number), matches!(self, Self::Change(_)));
+            Self::Update(number) | Self::Insert(number) => {
+                client.write([(records.key(*number), Some(value.clone()))]).await
+            }
+            Self::Change(number) => {
+                let key = records.key(*number);
                 let changed = client.transact(Mode::OPTIMISTIC, |txn| {
                     let (key, value) = (key.clone(), value.clone());
                     Box::pin(async move {
-                        if reads {
-                            txn.get(key.clone()).await?;
-                        }
+                        txn.get(key.clone()).await?;
                         txn.put(key, value).await
                     })
                 });

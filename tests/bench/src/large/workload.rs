@@ -37,7 +37,7 @@ pub async fn perform(connection: &Connection, data: DataSet, step: Step) -> Outc
         }
         (Own(client), Step::Update(_) | Step::Insert(_)) => match data.kind {
             Kind::Raw => Ok(client.raw().put(key, value()).await?),
-            Kind::Transactional => Ok(data.kind.put(client, vec![(key, value())]).await?),
+            Kind::Transactional => Ok(client.transactions().write([(key, Some(value()))]).await?),
         },
         (_, step) => panic!("this client has no {step:?}"),
     }

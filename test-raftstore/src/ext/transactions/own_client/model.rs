@@ -124,6 +124,17 @@ impl<'a> Model<'a> {
         Ok(())
     }
 
+    /// Writes without holding the keys: only the other transactions' holds order it.
+    pub(super) async fn write_blindly(&mut self, txn: &mut Transaction<World>) -> Result<(), Error> {
+        for key in self.draw_keys().into_iter().chain([self.draw_key()]) {
+            let value = self.draw_value();
+            txn.put(key.clone(), value.clone()).await?;
+            self.wrote(txn, key, Some(value));
+        }
+        self.process.env.history().of(self.start_ts).holds.clear();
+        Ok(())
+    }
+
     async fn make_call(&mut self, txn: &mut Transaction<World>) {
         let (key, some) = (self.draw_key(), self.draw_keys());
         match self.process.rng.below(100) {

@@ -116,7 +116,36 @@ pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
 async fn rush(process: &mut Process, keys: &[Bytes]) {
     let hot = &keys[..keys.len().min(process.rng.within(1..=2) as usize)];
     let mut rivals: Vec<_> = (0..process.rng.within(4..=8)).map(|_| process.fork()).collect();
-    join_all(rivals.iter_mut().map(|rival| run_retried(rival, hot, Calls::ReadAndWrite))).await;
+    let blind_permille = *process.rng.pick(&[0, 0, 500, 1000]).unwrap_or(&0);
+    join_all(rivals.iter_mut().map(async |rival| match rival.rng.chance(blind_permille) {
+        true => {
+            let done = run_blind(rival, hot).await;
+            rival.count("blind write", &done);
+        }
+        false => run_retried(rival, hot, Calls::ReadAndWrite).await,
+    }))
+    .await;
+}
+
+/// The loop of `TxnClient::write`, which does not show its timestamps.
+async fn run_blind(process: &mut Process, keys: &[Bytes]) -> Result<(), Error> {
+    let (mut attempts, env) = (Attempts::new(process.transactions(), Mode::OPTIMISTIC), process.env.clone());
+    loop {
+        let mut txn = record_begin(process, attempts.begin_blind()).await?;
+        let start_ts = txn.start_ts();
+        Model::new(process, keys, &txn, false).write_blindly(&mut txn).await?;
+        env.history().of(start_ts).primary = txn.primary();
+        let is_committed = attempts.finish_strict(txn, true, None).await;
+        let mut history = env.history();
+        match is_committed {
+            Ok(true) => history.of(start_ts).acknowledged = Some(history.stamp()),
+            Err(Error::Undetermined(_)) => {}
+            _ => record_failure(&env, &mut history, start_ts),
+        }
+        if is_committed? {
+            return Ok(());
+        }
+    }
 }
 
 /// What the work of `transact` does.

@@ -194,7 +194,7 @@ fn chore<C: RegionCommand + Clone>(ctx: Context, chore: C) -> Letter {
 fn decline_some_loads(mut request: Outgoing) -> Outgoing {
     if let Outgoing::Batched(Request::Prewrite(prewrite)) = &mut request
         && prewrite.try_one_pc
-        && !prewrite.use_async_commit
+        && (!prewrite.use_async_commit || prewrite.skip_constraint_check)
         && prewrite.start_version.is_multiple_of(5)
     {
         prewrite.max_commit_ts = prewrite.start_version;
@@ -252,6 +252,10 @@ impl Cluster for World {
     /// Half of the clients have clocks on which a session expires within 100 ms, so that regions evict sessions.
     async fn session_time(&self) -> Result<Option<Duration>, Unreachable> {
         Ok(Some(self.now() * self.clock_speed))
+    }
+
+    async fn has_blind_writes(&self) -> bool {
+        true
     }
 
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
