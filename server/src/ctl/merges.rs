@@ -31,6 +31,9 @@ pub(super) fn settings(merge: &mut MergeSettings) -> [(&'static str, Setting<'_>
     ]
 }
 
+/// How the scheduler's reason ends when it has cancelled a merge because a store is down.
+const SILENT: &str = "has stopped reporting";
+
 impl Ctl {
     /// Merges a region into its neighbour, after moving its replicas to the neighbour's stores, and waits for the result.
     ///
@@ -65,6 +68,13 @@ impl Ctl {
                 OperatorStatus::Success => return Ok(standing(source_id, what, OperatorStatus::Success)),
                 OperatorStatus::Running if Instant::now() < end => tokio::time::sleep(PAUSE).await,
                 OperatorStatus::Running => break ("still running after two minutes", own.reason),
+                OperatorStatus::Cancel if self.is_long_job && own.reason.ends_with(SILENT) && Instant::now() < end => {
+                    // The scheduler refuses until the store has restarted.
+                    if let Ok(resubmitted) = self.scheduler.merge_regions(source_id, target_id).await {
+                        what = resubmitted;
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
                 OperatorStatus::Timeout => break ("timed out; remove the cause and repeat the command", own.reason),
                 status => break (name(status), own.reason),
             }

@@ -111,6 +111,9 @@ impl Checker<'_> {
             if !attempt.may_improve || is_expected || (attempts >= MIN_ATTEMPTS && Instant::now() >= deadline) {
                 break;
             }
+            if self.ctl.is_long_job {
+                self.stores.retry(missing.difference(&self.failing)).await;
+            }
             tokio::time::sleep(RETRY_PAUSE).await;
             attempt = self.attempt(target).await?;
         }
@@ -175,8 +178,9 @@ impl Checker<'_> {
                 self.stores.skip(peer.store_id).await;
             }
         }
-        let may_restart =
-            |status: &Status| self.ctl.is_long_job && matches!(status.code(), Code::Unavailable | Code::Unknown);
+        let may_restart = |status: &Status| {
+            self.ctl.is_long_job && matches!(status.code(), Code::Unavailable | Code::Unknown | Code::DeadlineExceeded)
+        };
         let has_transient =
             digests.iter().any(|digest| digest.as_ref().is_err_and(|it| is_transient(it) || may_restart(it)));
         let results =

@@ -60,6 +60,12 @@ impl<'a> Stores<'a> {
         self.links.lock().await.insert(store_id, Link::SilentSince(Instant::now()));
     }
 
+    /// Ends the skipping of these stores, and connects to them anew.
+    pub(super) async fn retry(&self, store_ids: impl Iterator<Item = &u64>) {
+        let mut links = self.links.lock().await;
+        store_ids.for_each(|store_id| _ = links.remove(store_id));
+    }
+
     /// Returns how long the leader took to commit the marker.
     pub(super) async fn mark(&self, request: CheckRequest) -> Result<Duration, Status> {
         let mut client = self.client(request.peer.unwrap_or_default().store_id).await?;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use test_cluster::ctl::{ctl, run};
+use test_cluster::ctl::{ctl, run, run_json};
 use test_cluster::process::command;
-use test_cluster::wait::wait_until;
+use test_cluster::wait::{wait_true, wait_until};
 use test_cluster::{Cluster, Options, TIMEOUT};
 
 use crate::command_line::{Run, tinykv};
@@ -44,8 +44,8 @@ fn import(cluster: &Cluster, count: usize, value: &str) -> Vec<String> {
     keys
 }
 
-fn signal_store(cluster: &Cluster, signal: Signal) {
-    kill_process(Pid::from_raw(cluster.store_pid(0).unwrap() as i32).unwrap(), signal).unwrap();
+fn signal_store(cluster: &Cluster, store: usize, signal: Signal) {
+    kill_process(Pid::from_raw(cluster.store_pid(store).unwrap() as i32).unwrap(), signal).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,6 +63,16 @@ async fn pairs_that_exceed_a_response_together_are_all_read() {
         assert!(tool(&cluster, &format!("scan --reverse{kind}")).output() == lines.concat(), "reverse{kind}");
     }
     assert_eq!(tool(&cluster, "watch --all --until now").output().lines().count(), keys.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_scan_passes_many_deleted_keys() {
+    let cluster = one_store(1).await;
+    let keys = import(&cluster, 999, "v");
+    for kind in ["", " --raw"] {
+        tool(&cluster, &format!("delete {}{kind}", keys[..998].join(" "))).output();
+        assert_eq!(tool(&cluster, &format!("scan --limit 5{kind}")).output(), "k998\tv\n", "scan{kind}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,7 +131,7 @@ async fn a_write_in_an_outage_says_whether_it_was_applied() {
     std::io::Write::write_all(&mut input, b"use raw\nget k\n").unwrap();
     let mut output = std::io::BufRead::lines(std::io::BufReader::new(shell.stdout.take().unwrap()));
     assert!(output.any(|line| line.unwrap() == "(nothing)"));
-    signal_store(&cluster, Signal::STOP);
+    signal_store(&cluster, 0, Signal::STOP);
     std::io::Write::write_all(&mut input, b"put k v\n").unwrap();
     let undetermined = wait(shell);
     assert!(undetermined.code == Some(4) && undetermined.errors.contains("may or may not"), "{}", undetermined.errors);
@@ -136,7 +146,7 @@ async fn a_write_in_an_outage_says_whether_it_was_applied() {
 }
 
 /// Starts every long job against a paused store, so that each is running when `outage` begins.
-async fn long_jobs_outlast(outage: impl AsyncFnOnce(&mut Cluster)) {
+async fn long_jobs_outlast(outage: impl AsyncFnOnce(&mut Cluster, usize)) {
     let mut cluster = one_store(1).await;
     import(&cluster, 300, "v");
     test_cluster::ctl::create_keyspace(&cluster, "shop").await;
@@ -146,7 +156,7 @@ async fn long_jobs_outlast(outage: impl AsyncFnOnce(&mut Cluster)) {
     let before = run(&cluster, &["txn", "put", "back", "old"]);
     run(&cluster, &["region", "split", "--txn", "c"]);
     run(&cluster, &["txn", "put", "back", "new"]);
-    signal_store(&cluster, Signal::STOP);
+    signal_store(&cluster, 0, Signal::STOP);
     let lines = [
         "tinykv import pairs.jsonl",
         "tinykv import pairs.jsonl --raw",
@@ -157,6 +167,7 @@ async fn long_jobs_outlast(outage: impl AsyncFnOnce(&mut Cluster)) {
         "tinykv watch k --all --until now",
         "tinykv backup whole --keyspace shop",
         "tinykv restore shop --keyspace shop --as copy",
+        "tinykv bench A --records 100 --seconds 1 --clients 1 --txn",
         "tinykv-ctl gc run",
         "tinykv-ctl region check",
         &format!("tinykv-ctl txn flashback {} b c", before.trim()),
@@ -165,31 +176,73 @@ async fn long_jobs_outlast(outage: impl AsyncFnOnce(&mut Cluster)) {
     for job in &jobs {
         wait_for_connection(&cluster, job).await;
     }
-    outage(&mut cluster).await;
+    outage(&mut cluster, 0).await;
+    assert_all_succeed(lines, jobs);
+    assert_eq!(tool(&cluster, "get back").output(), "old\n");
+}
+
+/// The same for the commands that wait for an operator. Each needs a new replica on the paused store.
+async fn operators_outlast(outage: impl AsyncFnOnce(&mut Cluster, usize)) {
+    let mut cluster = Cluster::start_with(Options::default().stores(4)).await;
+    for key in ["b", "c", "d", "e"] {
+        run(&cluster, &["region", "split", "--txn", key]);
+    }
+    let regions = wait_until("the scheduler to know the splits", TIMEOUT, || async {
+        Some(cluster.regions().await).filter(|regions| regions.len() >= 5).ok_or("not yet".to_owned())
+    })
+    .await;
+    let [added, moved, source, target] = [0, 1, 2, 3].map(|number| regions[number].0.id);
+    let (stores, peers) = (run_json(&cluster, &["store", "list"]), &regions[0].0.peers);
+    let spare =
+        stores.as_array().unwrap().iter().find(|it| peers.iter().all(|peer| it["store"] != peer.store_id)).unwrap();
+    let (from, to, paused) =
+        (peers[0].store_id, &spare["store"], cluster.number_of(spare["address"].as_str().unwrap()));
+    wait(spawn(&cluster, &format!("tinykv-ctl region move-peer {target} {from} {to}"))).output();
+    signal_store(&cluster, paused, Signal::STOP);
+    let lines = [
+        &*format!("tinykv-ctl region add-peer {added} {to}"),
+        &format!("tinykv-ctl region move-peer {moved} {from} {to}"),
+        &format!("tinykv-ctl region merge {source} {target}"),
+    ];
+    let jobs = lines.map(|line| spawn(&cluster, line));
+    for region in [added, moved, source] {
+        let is_running = || ctl(&cluster, &["region", "operator", &region.to_string()]).status.success();
+        wait_true("an operator to start", TIMEOUT, is_running).await;
+    }
+    outage(&mut cluster, paused).await;
+    assert_all_succeed(lines, jobs);
+}
+
+fn assert_all_succeed<const N: usize>(lines: [&str; N], jobs: [Child; N]) {
     let failed = lines.into_iter().zip(jobs.map(wait)).filter(|(_, run)| run.code != Some(0));
     assert_eq!(Vec::from_iter(failed.map(|(line, run)| format!("{line}: {}{}", run.errors, run.output))), [""; 0]);
-    assert_eq!(tool(&cluster, "get back").output(), "old\n");
+}
+
+/// The paused store is first silent, as a machine that reboots is, and then refuses connections.
+async fn without_store(cluster: &mut Cluster, paused: usize) {
+    tokio::time::sleep(OUTAGE / 3).await;
+    cluster.kill_store(paused);
+    tokio::time::sleep(OUTAGE * 2 / 3).await;
+    cluster.start_store(paused);
+}
+
+async fn without_scheduler(cluster: &mut Cluster, paused: usize) {
+    cluster.kill_scheduler();
+    signal_store(cluster, paused, Signal::CONT);
+    tokio::time::sleep(OUTAGE).await;
+    cluster.start_scheduler().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn long_jobs_outlast_the_restart_of_a_store() {
-    long_jobs_outlast(async |cluster| {
-        cluster.kill_store(0);
-        tokio::time::sleep(OUTAGE).await;
-        cluster.start_store(0);
-    })
-    .await;
+    long_jobs_outlast(without_store).await;
+    operators_outlast(without_store).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-all PARTS=processes"]
 async fn long_jobs_outlast_the_restart_of_the_scheduler() {
-    long_jobs_outlast(async |cluster| {
-        cluster.kill_scheduler();
-        signal_store(cluster, Signal::CONT);
-        tokio::time::sleep(OUTAGE).await;
-        cluster.start_scheduler().await;
-    })
-    .await;
+    long_jobs_outlast(without_scheduler).await;
+    operators_outlast(without_scheduler).await;
 }
