@@ -64,6 +64,8 @@ pub enum Operation {
     BatchPut,
     /// The same in a transaction, with the client's default commit protocol.
     LargeTransaction,
+    /// The same in one request, with one-phase commit.
+    LargeOnePhase,
 }
 
 impl Operation {
@@ -86,20 +88,19 @@ impl Operation {
             Self::Counter => "pessimistic counter",
             Self::BatchPut => "batch-put",
             Self::LargeTransaction => "large-transaction",
+            Self::LargeOnePhase => "large-one-phase-transaction",
         }
     }
 
     pub fn is_transactional(self) -> bool {
         use Operation::*;
-        matches!(
-            self,
-            SnapshotGet | Transaction | HotTransaction | AsyncCommit | TwoPhases | Counter | LargeTransaction
-        )
+        matches!(self, SnapshotGet | Transaction | HotTransaction | AsyncCommit | TwoPhases | Counter)
+            || matches!(self, LargeTransaction | LargeOnePhase)
     }
 
     /// Whether it writes enough to leave flushes and compactions behind.
     pub fn is_bulk(self) -> bool {
-        matches!(self, Self::BatchPut | Self::LargeTransaction)
+        matches!(self, Self::BatchPut | Self::LargeTransaction | Self::LargeOnePhase)
     }
 }
 

@@ -48,7 +48,9 @@ pub async fn etcd() {
         }
     }
     if parts.contains(&"bulk") {
-        groups.extend([BatchPut, LargeTransaction].map(|operation| with_etcd(Via::Go, operation).to_vec()));
+        groups.extend(
+            [BatchPut, LargeTransaction, LargeOnePhase].map(|operation| with_etcd(Via::Go, operation).to_vec()),
+        );
     }
     if !groups.is_empty() {
         Comparison { json: Some("etcd"), seconds: 4.0, clients: &[1, 16, 64, 256], ..DEFAULTS }.run(groups).await;

@@ -18,6 +18,8 @@ import (
 
 type operation func(ctx context.Context, target store) error
 
+const largeOnePhase = "large-one-phase-transaction"
+
 var value = bytes.Repeat([]byte{'v'}, valueBytes)
 
 var operations = map[string]operation{
@@ -46,6 +48,8 @@ var operations = map[string]operation{
 	"hot-transaction":   transactionAmong(hotKeys),
 	"batch-put":         putNewRows,
 	"large-transaction": putNewRows,
+
+	largeOnePhase: putNewRows,
 }
 
 // putNewRows writes random bytes to adjacent new keys under a random prefix.

@@ -42,7 +42,7 @@ type store interface {
 func main() {
 	system := flag.String("system", "tinykv", "tinykv, etcd, or pd for calls to the leading scheduler")
 	endpoints := flag.String("endpoints", "127.0.0.1:2379", "the schedulers or the etcd members, separated by commas")
-	name := flag.String("operation", "put", "put, get, get-other, scan, batch-put, transaction, hot-transaction or large-transaction;\n"+
+	name := flag.String("operation", "put", "put, get, get-other, scan, batch-put, transaction, hot-transaction, large-transaction or "+largeOnePhase+";\n"+
 		"for etcd also many-watches, watch-deletion, watch-large-values or watch-outage; for pd, timestamp or store-heartbeat")
 	clients := flag.Int("clients", 1, "concurrent clients, each with one operation in flight")
 	warmUp := flag.Duration("warm-up", 700*time.Millisecond, "how long to run before measuring")
@@ -83,7 +83,7 @@ func run(system string, endpoints []string, name string, loop func(store, operat
 	var target store
 	switch system {
 	case "tinykv":
-		target, err = connectTinyKV(endpoints, strings.HasSuffix(name, "transaction"))
+		target, err = connectTinyKV(endpoints, name)
 	case "etcd":
 		target, err = connectEtcd(endpoints)
 	case "pd":

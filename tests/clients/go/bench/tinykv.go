@@ -5,8 +5,10 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 
 	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/txnkv"
 )
@@ -17,12 +19,17 @@ var errMissing = errors.New("a preloaded key is missing")
 type tinyKV struct {
 	raw          *rawkv.Client
 	transactions *txnkv.Client
+	isOnePhase   bool
 }
 
-func connectTinyKV(schedulers []string, isTransactional bool) (store, error) {
-	if isTransactional {
+func connectTinyKV(schedulers []string, operation string) (store, error) {
+	if operation == largeOnePhase {
+		// By default a prewrite has at most 16 KiB, and one-phase commit needs all keys in one.
+		kv.TxnCommitBatchSize.Store(1 << 20)
+	}
+	if strings.HasSuffix(operation, "transaction") {
 		client, err := txnkv.NewClient(schedulers)
-		return tinyKV{transactions: client}, err
+		return tinyKV{transactions: client, isOnePhase: operation == largeOnePhase}, err
 	}
 	client, err := rawkv.NewClientWithOpts(context.Background(), schedulers)
 	return tinyKV{raw: client}, err
@@ -65,7 +72,7 @@ func (s tinyKV) readAndWrite(ctx context.Context, key, value []byte) (bool, erro
 	return err == nil, err
 }
 
-// putAll commits a transaction in two phases, which is client-go's default.
+// putAll commits a transaction in two phases, which is client-go's default, unless isOnePhase is set.
 func (s tinyKV) putAll(ctx context.Context, keys, values [][]byte) error {
 	if s.raw != nil {
 		return s.raw.BatchPut(ctx, keys, values)
@@ -74,6 +81,7 @@ func (s tinyKV) putAll(ctx context.Context, keys, values [][]byte) error {
 	if err != nil {
 		return err
 	}
+	txn.SetEnable1PC(s.isOnePhase)
 	for row, key := range keys {
 		if err := txn.Set(key, values[row]); err != nil {
 			return errors.Join(err, txn.Rollback())
