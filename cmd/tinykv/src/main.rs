@@ -61,32 +61,45 @@ struct Flags {
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Runs a cluster on this machine, until Ctrl-C. It takes no --scheduler, --keyspace or certificates.
+    #[command(after_help = "Example: tinykv up --stores 3 --data-dir demo")]
     Up(up::Up),
     /// Prints the values of keys. A single value is written to a pipe unescaped; if it is missing, the exit code is 1.
+    #[command(after_help = "Example: tinykv get user/1 user/2 --json")]
     Get(WithApi<Get>),
     /// Writes a value.
     #[command(alias = "set")]
+    #[command(after_help = "Example: tinykv put --raw --ttl 10m session/7 token")]
     Put(WithApi<Put>),
     /// Deletes keys, or after a confirmation a prefix or a key range.
     #[command(alias = "del")]
+    #[command(after_help = "Example: tinykv delete --prefix user/")]
     Delete(WithApi<Delete>),
     /// Prints the pairs of a key range or a prefix.
+    #[command(after_help = "Example: tinykv scan --prefix user/ --limit 10")]
     Scan(WithApi<Scan>),
     /// Runs commands from the terminal or a pipe (the default). Piped input stops at the first error.
+    #[command(after_help = "Example: tinykv shell --keyspace shop")]
     Shell,
     /// Writes all key-value pairs of a file to the cluster. Resumes an interrupted import of the same file.
+    #[command(after_help = "Example: tinykv import rows.csv")]
     Import(files::Import),
     /// Writes a key range to a new file. Resumes an interrupted export.
+    #[command(after_help = "Example: tinykv export users.jsonl --prefix user/")]
     Export(files::Export),
     /// Backs up the running cluster, or only --keyspace, to a directory or S3. Resumes an interrupted backup.
+    #[command(after_help = "Example: tinykv backup /backup/week-01")]
     Backup(backup::Backup),
     /// Creates a key file for encrypted backups.
+    #[command(after_help = "Example: tinykv backup-key backup.key")]
     BackupKey(backup::BackupKey),
     /// Restores a backup, or only --keyspace, into an empty cluster. Resumes an interrupted restore.
+    #[command(after_help = "Example: tinykv restore /backup/week-01 --keyspace shop --as monday")]
     Restore(backup::Restore),
     /// Prints the changes under a key prefix as they are committed.
+    #[command(after_help = "Example: tinykv watch user/ --json")]
     Watch(watch::Watch),
     /// Runs YCSB workloads, and prints their throughput and latency.
+    #[command(after_help = "Example: tinykv bench AB --records 1000 --seconds 5")]
     Bench(bench::Bench),
 }
 
@@ -197,6 +210,16 @@ fn chosen_keyspace(flag: Option<String>, variable: Option<OsString>) -> Option<S
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_subcommand_has_a_valid_example() {
+        for command in <Flags as clap::CommandFactory>::command().get_subcommands() {
+            let example = command.get_after_help().expect(command.get_name()).to_string();
+            let words = Vec::from_iter(example.split(' ').skip(1));
+            assert_eq!(words[1], command.get_name());
+            Flags::try_parse_from(words).unwrap();
+        }
+    }
 
     #[test]
     fn the_flag_overrides_the_variable_before_and_after_a_subcommand() {

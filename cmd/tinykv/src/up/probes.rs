@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -58,7 +59,9 @@ pub async fn serving(client: &Client) {
     poll(async || {
         let regions = client.scheduler().scan_regions(b"", b"", 0).await.ok()?;
         let have_leaders = regions.iter().all(|region| region.leader.is_some_and(|leader| leader.store_id != 0));
-        (!regions.is_empty() && have_leaders && client.raw().get("tinykv up").await.is_ok()).then_some(())
+        // Unlike a get, this read does not appear as traffic on the dashboard.
+        let serves = async || client.maintenance().locks(..Bytes::from_static(b"\0"), 1).await.is_ok();
+        (!regions.is_empty() && have_leaders && serves().await).then_some(())
     })
     .await;
 }

@@ -3,8 +3,9 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::fd::OwnedFd;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::os::unix::net::{UnixDatagram, UnixStream};
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -153,6 +154,19 @@ async fn a_start_is_reported_without_the_other_members_but_not_on_a_broken_direc
         assert_eq!(spawn(&cluster, member, &[]).wait_end(TIMEOUT).await.code(), Some(1));
         assert!(!is_reported(), "{member}");
     }
+}
+
+#[tokio::test]
+async fn a_start_is_reported_to_an_abstract_socket() {
+    let (cluster, name) = (Cluster::prepare(Options::default()), format!("tinykv-test-{}", std::process::id()));
+    let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let log = File::create(cluster.log_of(MEMBERS[0])).unwrap();
+    let mut command = command_of(&cluster, MEMBERS[0]);
+    let _scheduler = Process::of("a scheduler", command.env("NOTIFY_SOCKET", format!("@{name}")).stderr(log));
+    let mut message = [0; 8];
+    socket.recv(&mut message).unwrap();
+    assert_eq!(&message, b"READY=1\n");
 }
 
 #[tokio::test]

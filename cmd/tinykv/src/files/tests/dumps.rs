@@ -36,6 +36,7 @@ fn postgres_text_is_decoded_with_or_without_header_and_end_marker() {
 fn postgres_text_follows_the_grammar_of_copy() {
     let command = "- --format postgres --delimiter |";
     assert_eq!(read(command, r"a\|\\|\1011\7\377\x414\xa\xg\q\ë"), [entry(r"a|\", b"A1\x07\xffA4\nxgq\xc3\xab")]);
+    assert_eq!(read_with_note(command, "\u{feff}a|1\n", "U+FEFF"), [entry("a", "1")]);
     assert_eq!(read(command, "a|\nkey|value\n"), [entry("a", ""), entry("key", "value")]);
     assert_refused(command, "a|1\\\nb|2\n", 1, &["a backslash ends the line"]);
     assert_refused(command, "a|1\n\\.\nb|2\n", 3, &["follows the end marker"]);

@@ -14,6 +14,8 @@ function drawChart(name, layers) {
   return peak;
 }
 
+const keyEntry = (colour, name) => el('span', { style: `--colour: ${colour}` }, String(name));
+
 function showTile(name, value, note, state = '') {
   fill(name, value);
   fill(`${name}-note`, note);
@@ -34,8 +36,10 @@ function showTiles() {
     const rate = `${kind}s`, latency = `${kind}_ms`;
     const stack = (store, at) => [colourOf(store), frame => sum(stores.slice(at).map(id => frame.stores[id]?.[rate] ?? 0))];
     showTile(rate, total ? rateText(total[rate]) : 'unknown', `peak ${rateText(drawChart(rate, stores.map(stack)))}`, state);
+    fill(`${rate}-key`, 'stores', ...stores.map(store => keyEntry(colourOf(store), store)));
 
     const peak = drawChart(`${kind}-latency`, [['var(--faint)', frame => frame.total[latency]?.[1]], ['var(--quiet)', frame => frame.total[latency]?.[0]]]);
+    fill(`${kind}-latency-key`, keyEntry('var(--quiet)', 'median'), keyEntry('var(--faint)', 'p99'));
     const [median, p99] = total?.[latency] ?? [];
     const note = !p99 ? '' : isFailing ? 'without the failed requests' : `median ${msText(median)} · peak ${msText(peak)}`;
     showTile(`${kind}-latency`, p99 ? msText(p99) : !total ? 'unknown' : isFailing ? 'none served' : 'idle', note, state);

@@ -38,6 +38,8 @@ async fn a_hot_key_is_a_named_line_and_even_traffic_is_not() {
     browser.expect("!$('img')");
     assert_eq!(bright_line(browser).len(), 1);
     browser.expect(&format!("{}.includes({BRIGHTEST})", pixels("#cells")));
+    browser.expect_text("#writes-key", "2");
+    browser.expect_text("#read-latency", "idle");
     browser.expect_text("#stages", "the leader's disk");
     browser.click("#busiest li");
     browser.expect_text("#picked", "500 writes per second");
