@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn every_subcommand_has_a_valid_example() {
         for command in <Flags as clap::CommandFactory>::command().get_subcommands() {
-            let example = command.get_after_help().expect(command.get_name()).to_string();
+            let example = command.get_after_help().expect("an example").to_string();
             let words = Vec::from_iter(example.split(' ').skip(1));
             assert_eq!(words[1], command.get_name());
             Flags::try_parse_from(words).unwrap();

@@ -170,7 +170,11 @@ fn blind_writes_starve_neither_an_optimistic_nor_a_pessimistic_transaction() {
     clients.beside_blind_writers(async || {
         for backoff in 1.. {
             let start_ts = clients.timestamp().await;
-            if clients.send(PrewriteRequest { try_one_pc: false, ..one_phase(&["a"], start_ts) }, 0).await.errors == []
+            if clients
+                .send(PrewriteRequest { try_one_pc: false, ..one_phase(&["a"], start_ts) }, 0)
+                .await
+                .errors
+                .is_empty()
             {
                 return clients.world.roll_back("a", start_ts).await;
             }
