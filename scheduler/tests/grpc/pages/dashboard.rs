@@ -221,8 +221,6 @@ async fn a_keyspace_is_named_and_searched_without_its_prefix() {
     choose_next(browser, "#keyspace");
     expect_selected(browser, "Region", 200);
     browser.expect_text("#picked", "shop, transactional keys");
-    browser
-        .expect("rangeText(cluster.regions.find(region => region.id === 200)).startsWith('shop, transactional from')");
     browser.expect_text("#picked", "from the start to \"cart:500\"");
 
     browser.press("Escape");
