@@ -232,13 +232,16 @@ impl Budget {
 
     /// The error for a wait that the deadline has ended.
     pub(crate) fn cut_off(&self, wait: &str) -> Error {
-        let last = if self.last.is_empty() { wait.to_owned() } else { format!("{}; then {wait}", self.last) };
-        Error::TimedOut { spent: self.account(), last }
+        self.timed_out(if self.last.is_empty() { wait.to_owned() } else { format!("{}; then {wait}", self.last) })
     }
 
     /// The timeout that blames only the cause of the last retry, if there was one.
     pub(crate) fn last_cause(&self) -> Option<Error> {
-        (!self.last.is_empty()).then(|| Error::TimedOut { spent: self.account(), last: self.last.clone() })
+        (!self.last.is_empty()).then(|| self.timed_out(self.last.clone()))
+    }
+
+    fn timed_out(&self, last: String) -> Error {
+        Error::TimedOut { spent: self.account(), last }
     }
 
     /// The error to report for a write: [`Error::Undetermined`] if one of its attempts may have been applied.
@@ -297,7 +300,7 @@ impl Budget {
     fn check_at(&mut self, time: Duration, last: &str) -> Result<()> {
         last.clone_into(&mut self.last);
         match time > self.deadline().min(self.timeout_at()) {
-            true => Err(Error::TimedOut { spent: self.account(), last: last.to_owned() }),
+            true => Err(self.timed_out(last.to_owned())),
             false => Ok(()),
         }
     }

@@ -88,7 +88,7 @@ fn scheduler_remedy(error: &client::Error) -> &'static str {
 
 fn call_remedy(error: &CallError) -> &'static str {
     match error {
-        // After "then" comes an outage that has followed the lock.
+        // The released error has its cause only as text. After "then" comes an outage that has followed the lock.
         CallError::TimedOut { last, .. } if last.contains("is locked by transaction") && !last.contains("; then ") => {
             "; retry after it has ended (`tinykv-ctl txn lock list` shows its locks)"
         }

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::blind::{self, Blind};
+use super::buffer::Write;
 use super::{Mode, Transaction, TxnClient};
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
@@ -13,12 +15,6 @@ use crate::{Cluster, Event};
 
 /// A transaction that loses more often is not being queued by the store, and backs off.
 const IMMEDIATE_RETRIES: u32 = 3;
-/// After this time a blind write is *overdue*, and queues for its keys: it could not otherwise pass a queue of
-/// pessimistic transactions. The store queues the prewrite of a single key. Several keys need locks, which hold up the
-/// other writers until those are overdue too, so hundreds of writers of the same keys can keep each other locking.
-const BLIND_PATIENCE: Duration = Duration::from_secs(1);
-/// A lock request needs all its keys to be free at once, so a blind write sends one for each key, up to this number.
-const MAX_LOCK_REQUESTS: usize = 64;
 
 /// The attempts at one transaction.
 pub struct Attempts<C> {
@@ -28,8 +24,8 @@ pub struct Attempts<C> {
     began: Duration,
     first_ts: Option<u64>,
     immediate_retries: u32,
-    /// Whether the last commit has failed with a conflict.
-    has_lost: bool,
+    /// The further attempts of a blind write lock its keys.
+    needs_locks: bool,
     /// The `lock_order` of the previous attempt, if that had a conflict.
     previous_locks: Vec<(Bytes, u64)>,
 }
@@ -44,9 +40,14 @@ impl<C: Cluster> Attempts<C> {
             mode,
             first_ts: None,
             immediate_retries: IMMEDIATE_RETRIES,
-            has_lost: false,
+            needs_locks: false,
             previous_locks: Vec::new(),
         }
+    }
+
+    /// The attempts of a blind write that is overdue already, within the deadline of its caller's `budget`.
+    pub(super) fn locking(client: TxnClient<C>, budget: Budget) -> Self {
+        Self { budget, needs_locks: true, ..Self::new(client, Mode::OPTIMISTIC) }
     }
 
     /// Begins the next attempt.
@@ -56,34 +57,42 @@ impl<C: Cluster> Attempts<C> {
         Ok(txn)
     }
 
+    /// Commits a blind write of each key's value, or of its deletion for `None`.
+    pub(super) async fn write(mut self, (keys, values): (Vec<Bytes>, Vec<Option<Bytes>>)) -> Result<()> {
+        loop {
+            let mut txn = self.begin_blind(&keys).await?;
+            for (key, value) in keys.iter().zip(&values) {
+                txn.buffer.set(key.clone(), value.clone().map_or(Write::Delete, Write::Put));
+            }
+            if self.commit(txn).await? {
+                return Ok(());
+            }
+        }
+    }
+
     /// Begins the next attempt of a transaction that will only put and delete `keys`, and already knows the values.
     pub async fn begin_blind(&mut self, keys: &[Bytes]) -> Result<Transaction<C>> {
-        let (cluster, overdue_at) = (self.client.sender.cluster().clone(), self.began + BLIND_PATIENCE);
-        if keys.iter().any(|key| *key != keys[0]) && self.has_lost && cluster.now() >= overdue_at {
-            return Box::pin(self.begin_with_locks(keys.to_vec())).await;
+        if self.needs_locks {
+            return Box::pin(self.begin_with_locks(keys)).await;
         }
         let mut txn = self.begin().await?;
-        txn.is_blind = cluster.has_blind_writes().await;
-        txn.overdue_at = Some(overdue_at);
+        let skips_check = self.client.sender.cluster().has_blind_writes().await;
+        txn.blind = Some(Blind::Optimistic { skips_check, overdue_at: self.began + blind::PATIENCE });
         Ok(txn)
     }
 
-    /// Begins a pessimistic attempt that has locked `keys`. It locks them in key order, to avoid deadlocks.
-    async fn begin_with_locks(&mut self, mut keys: Vec<Bytes>) -> Result<Transaction<C>> {
-        keys.sort();
-        keys.dedup();
+    /// Begins a pessimistic attempt that has locked `keys`.
+    async fn begin_with_locks(&mut self, keys: &[Bytes]) -> Result<Transaction<C>> {
+        let mut held_for_long = None;
         loop {
             let mut txn = self.begin().await?;
             txn.mode.is_pessimistic = true;
-            txn.forces_locks = self.client.sender.cluster().has_blind_writes().await;
-            txn.lock_budget = Some(Box::new(self.budget.clone()));
-            let lock = async {
-                for part in keys.chunks(keys.len().div_ceil(MAX_LOCK_REQUESTS).max(1)) {
-                    txn.acquire(part.to_vec(), false).await?;
-                }
-                Ok(())
-            };
-            let Err(error) = lock.await else { return Ok(txn) };
+            let forces_locks = self.client.sender.cluster().has_blind_writes().await;
+            txn.blind = Some(Blind::Locking { forces_locks, budget: Box::new(self.budget.clone()) });
+            let Err(error) = txn.lock_in_parts(keys, held_for_long.as_ref()).await else { return Ok(txn) };
+            if let Error::Conflict { key, .. } = &error {
+                held_for_long = Some(key.clone());
+            }
             self.roll_back(txn).await;
             self.back_off(error).await?;
         }
@@ -127,7 +136,7 @@ impl<C: Cluster> Attempts<C> {
     pub(super) async fn commit(&mut self, mut txn: Transaction<C>) -> Result<bool> {
         let Err(error) = txn.try_commit().await else { return Ok(true) };
         self.previous_locks = std::mem::take(&mut txn.lock_order);
-        self.has_lost = matches!(error, Error::Conflict { .. });
+        self.needs_locks |= matches!(error, Error::Conflict { .. }) && txn.needs_locks();
         if !txn.has_lost_in_one_phase || self.immediate_retries == 0 {
             return self.back_off(error).await.map(|()| false);
         }

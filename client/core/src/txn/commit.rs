@@ -117,7 +117,7 @@ impl<C: Cluster> Transaction<C> {
             self.stay_alive();
         }
         let is_async = self.can_use_async_commit();
-        let min_commit_ts = match is_async && !self.is_blind {
+        let min_commit_ts = match is_async && !self.skips_conflict_check() {
             // After every commit that was acknowledged before, even if the stores of these keys have not seen it.
             true => self.sender().timestamp(budget).await? + 1,
             // Any value lets readers push the commit timestamp, and pass the locks instead of waiting.
@@ -224,16 +224,11 @@ impl<C: Cluster> Transaction<C> {
         let is_unordered = |lock: &&LockInfo| lock.lock_version > self.start_ts() || is_pessimistic(lock);
         let unordered = blockers.iter().filter(|it| !it.is_decided()).map(|it| &it.locks[0]).find(is_unordered);
         // Even if the holder has ended by now, the next one may have the key before another prewrite arrives.
-        let gives_up = self.buffer.len() > 1 && self.is_overdue();
-        let any = blockers.first().map(|it| &it.locks[0]);
-        match unordered.filter(|_| may_hold_locks).or(any.filter(|_| gives_up)) {
+        let any = blockers.first().map(|it| &it.locks[0]).filter(|_| self.needs_locks());
+        match unordered.filter(|_| may_hold_locks).or(any) {
             Some(lock) => Err(Error::Conflict { txn: self.start_ts(), key: lock.key.clone(), written: 0 }),
             None => self.sender().wait_for(&blockers, budget).await,
         }
-    }
-
-    fn is_overdue(&self) -> bool {
-        self.overdue_at.is_some_and(|time| self.sender().cluster().now() >= time)
     }
 
     /// A key error that proves that the transaction cannot commit. Fails with one that says nothing about an earlier
@@ -242,7 +237,7 @@ impl<C: Cluster> Transaction<C> {
         match Error::of_key(self.start_ts(), error) {
             error @ Error::Refused(_) if budget.is_in_doubt => Err(error),
             // A later copy of a blind write may pass the version that has stopped this one.
-            error @ Error::Conflict { .. } if budget.is_in_doubt && self.is_blind => Err(error),
+            error @ Error::Conflict { .. } if budget.is_in_doubt && self.skips_conflict_check() => Err(error),
             error => Ok(error),
         }
     }
@@ -271,7 +266,7 @@ impl<C: Cluster> Transaction<C> {
             min_commit_ts,
             use_async_commit: is_async,
             try_one_pc,
-            skip_constraint_check: try_one_pc && self.is_blind,
+            skip_constraint_check: try_one_pc && self.skips_conflict_check(),
             assertion_level: if asserts { AssertionLevel::Strict } else { AssertionLevel::Off } as i32,
             ..Default::default()
         }

@@ -5,6 +5,7 @@
 //! - Every attempt has a start timestamp of its own, and all its keys are in one request. So no attempt is partly
 //!   committed, and one with an unknown outcome is simply followed by another.
 //! - Stores check for write conflicts, so a delayed attempt cannot overwrite what was committed after it began.
+//! - Busy keys cannot starve a part: once it is [overdue](super::blind), it locks its keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::kvrpcpb::{CommitRequest, KeyError, Mutation, Op, PrewriteRequest};
 
-use super::{LOCK_LIFE, TxnClient};
+use super::{Attempts, LOCK_LIFE, TxnClient, blind};
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
@@ -32,11 +33,21 @@ impl Item for Mutation {
     }
 }
 
+/// How an attempt has ended.
+enum Outcome {
+    Committed,
+    /// A lock or a newer version was in its way.
+    Contended,
+    /// It has had no usable response, and may be committed.
+    Unknown,
+}
+
 impl<C: Cluster> TxnClient<C> {
     /// Bulk-loads data: writes each value, or deletes the key for `None`, unconditionally. The last write of a key
     /// wins.
     ///
-    /// The call is not atomic: it commits one transaction for each region and 512 KiB, all concurrently.
+    /// The call is not atomic: it commits one transaction for each region and 512 KiB, all concurrently. One that
+    /// other writers hold up for a second locks its keys.
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::Undetermined`], [`Error::Refused`]. Some keys may be written then, and the call
@@ -56,31 +67,39 @@ impl<C: Cluster> TxnClient<C> {
     }
 
     async fn load_within(&self, mut left: Vec<Mutation>, budget: &mut Budget) -> Result<()> {
+        let (cluster, mut contended_since) = (&**self.sender.cluster(), None);
         while !left.is_empty() {
             let parts = self.sender.divide(std::mem::take(&mut left), self.sender.txn_layout(), budget).await?;
+            let is_overdue = contended_since.is_some_and(|since| cluster.now() >= since + blind::PATIENCE);
             let attempts = parts.into_iter().map(|(region, part)| {
                 let mut budget = budget.clone();
                 async move {
-                    let is_committed = self.try_load(&region, &part, &mut budget).await;
-                    if matches!(is_committed, Ok(true)) {
-                        budget.on_progress(&**self.sender.cluster());
+                    let outcome = match is_overdue {
+                        true => Box::pin(self.load_with_locks(&part, &mut budget)).await,
+                        false => self.try_load(&region, &part, &mut budget).await,
+                    };
+                    if matches!(outcome, Ok(Outcome::Committed)) {
+                        budget.on_progress(cluster);
                     }
-                    ((is_committed, part), budget)
+                    ((outcome, part), budget)
                 }
             });
             let (results, spent): (Vec<_>, _) = join_all(attempts).await.into_iter().unzip();
             budget.join(spent);
-            for (is_committed, part) in results {
-                if !is_committed? {
-                    left.extend(part);
+            for (outcome, part) in results {
+                match outcome? {
+                    Outcome::Committed => continue,
+                    Outcome::Contended => _ = contended_since.get_or_insert(cluster.now()),
+                    Outcome::Unknown => {}
                 }
+                left.extend(part);
             }
         }
         Ok(())
     }
 
-    /// Runs one transaction. Returns whether it is known to be committed; if not, the backoff has passed.
-    async fn try_load(&self, region: &Arc<Region>, part: &[Mutation], budget: &mut Budget) -> Result<bool> {
+    /// Runs one transaction. Unless it is committed, the backoff has passed.
+    async fn try_load(&self, region: &Arc<Region>, part: &[Mutation], budget: &mut Budget) -> Result<Outcome> {
         let start_ts = self.sender.timestamp(budget).await?;
         let primary = part.iter().map(Item::key).min_by_key(|key| key.len()).cloned().unwrap_or_default();
         let request = PrewriteRequest {
@@ -95,14 +114,21 @@ impl<C: Cluster> TxnClient<C> {
         };
         let errors = match self.sender.attempt(region, request, budget).await? {
             Some(response) if !response.errors.is_empty() => response.errors,
-            Some(response) if response.one_pc_commit_ts > 0 => return Ok(true),
+            Some(response) if response.one_pc_commit_ts > 0 => return Ok(Outcome::Committed),
             Some(_) => match self.commit_loaded(start_ts, primary, part, budget).await? {
-                None => return Ok(true),
+                None => return Ok(Outcome::Committed),
                 Some(error) => vec![error],
             },
-            None => return Ok(false),
+            None => return Ok(Outcome::Unknown),
         };
-        self.clear_way(start_ts, errors, budget).await
+        self.clear_way(start_ts, errors, budget).await.map(|()| Outcome::Contended)
+    }
+
+    async fn load_with_locks(&self, part: &[Mutation], budget: &mut Budget) -> Result<Outcome> {
+        let write = |it: &Mutation| (it.key.clone(), (it.op() == Op::Put).then(|| it.value.clone()));
+        let written = Attempts::locking(self.clone(), budget.clone()).write(part.iter().map(write).unzip()).await;
+        budget.is_in_doubt |= matches!(written, Err(Error::Undetermined(_)));
+        written.map(|()| Outcome::Committed)
     }
 
     /// The second phase, for a store that has declined one-phase commit. Returns the error of a key, if any.
@@ -135,8 +161,8 @@ impl<C: Cluster> TxnClient<C> {
         Ok(responses.into_iter().find_map(|(_, response)| response.error))
     }
 
-    /// Removes the locks that stopped an attempt, or waits for them. Returns `false`, for the next attempt.
-    async fn clear_way(&self, start_ts: u64, errors: Vec<KeyError>, budget: &mut Budget) -> Result<bool> {
+    /// Removes the locks that stopped an attempt, or waits for them.
+    async fn clear_way(&self, start_ts: u64, errors: Vec<KeyError>, budget: &mut Budget) -> Result<()> {
         let mut locks = Vec::new();
         for mut error in errors {
             match error.locked.take() {
@@ -145,14 +171,14 @@ impl<C: Cluster> TxnClient<C> {
             }
         }
         let blockers = self.sender.check_blockers(locks, None, budget).await?;
-        self.sender.wait_for(&blockers, budget).await.map(|()| false)
+        self.sender.wait_for(&blockers, budget).await
     }
 
-    /// Returns `false` after a pause if another attempt may succeed, and otherwise the error.
-    async fn back_off(&self, error: Error, budget: &mut Budget) -> Result<bool> {
+    /// Pauses if another attempt may succeed, and otherwise returns the error.
+    async fn back_off(&self, error: Error, budget: &mut Budget) -> Result<()> {
         match error {
             Error::Conflict { .. } | Error::RolledBack { .. } => {
-                budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await.map(|()| false)
+                budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await
             }
             error => Err(error),
         }

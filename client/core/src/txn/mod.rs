@@ -9,6 +9,7 @@
 
 mod abandoned;
 mod attempts;
+mod blind;
 mod blockers;
 mod buffer;
 mod commit;
@@ -26,7 +27,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::kvrpcpb::{KeyError, Mutation, write_conflict};
 
-use self::buffer::Write;
 use crate::error::{Error, Result};
 use crate::replica::ReadPolicy;
 use crate::sender::{Item, Sender};
@@ -121,17 +121,7 @@ impl<C: Cluster> TxnClient<C> {
     /// # Errors
     /// Those of `transact`. If the call is cancelled, its locks expire after about three seconds.
     pub async fn write(&self, writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<()> {
-        let (keys, values): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let mut attempts = Attempts::new(self.clone(), Mode::OPTIMISTIC);
-        loop {
-            let mut txn = attempts.begin_blind(&keys).await?;
-            for (key, value) in keys.iter().zip(&values) {
-                txn.buffer.set(key.clone(), value.clone().map_or(Write::Delete, Write::Put));
-            }
-            if attempts.commit(txn).await? {
-                return Ok(());
-            }
-        }
+        Attempts::new(self.clone(), Mode::OPTIMISTIC).write(writes.into_iter().unzip()).await
     }
 
     /// Runs `work` in a transaction, commits it, and returns the value of `work`.

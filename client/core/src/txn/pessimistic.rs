@@ -91,13 +91,15 @@ impl<C: Cluster> Transaction<C> {
     ) -> Result<BTreeMap<Bytes, Bytes>> {
         let lock = |key: &Bytes| Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() };
         let wanted: Vec<_> = wanted.iter().map(|key| WithPrimary::new(lock(key), primary)).collect();
-        let mut budget = self.lock_budget.as_deref().cloned().unwrap_or_else(|| self.sender().budget());
-        let wake_up_mode = if self.forces_locks && wanted.len() == 1 { WakeUpModeForceLock } else { WakeUpModeNormal };
-        let mut wait = LOCK_WAIT;
+        let is_forced = self.forces_locks() && wanted.len() == 1;
+        let wake_up_mode = if is_forced { WakeUpModeForceLock } else { WakeUpModeNormal };
+        let (mut budget, mut wait) = (self.lock_budget(), LOCK_WAIT);
+        let may_wait = !self.stops_waiting(wanted.len(), Duration::ZERO);
+        let (mut holder, mut blocked_since) = (None, Duration::ZERO);
         loop {
             let began = self.sender().cluster().now();
             self.requested_ts = self.sender().timestamp(&mut budget).await?;
-            let (asked, waits) = (self.sender().cluster().now(), !self.has_met_dead_client);
+            let (asked, waits) = (self.sender().cluster().now(), may_wait && !self.has_met_dead_client);
             let request = |part: &[WithPrimary]| PessimisticLockRequest {
                 mutations: part.iter().map(|item| item.mutation.clone()).collect(),
                 primary_lock: primary.clone(),
@@ -140,8 +142,16 @@ impl<C: Cluster> Transaction<C> {
             if !backs_off {
                 self.sender().cluster().observe(Event::Retry(Reason::Lock));
             }
+            let previous_holder = std::mem::replace(&mut holder, locks.first().map(|lock| lock.lock_version));
+            if holder.is_none() || holder != previous_holder {
+                blocked_since = asked;
+            }
             if !locks.is_empty() {
                 Box::pin(self.pass_holders(locks, &wanted, backs_off, &mut budget)).await?;
+            }
+            let has_cleared_way = holder.is_some() && self.has_met_dead_client;
+            if !has_cleared_way && self.stops_waiting(wanted.len(), self.sender().cluster().now() - blocked_since) {
+                return Err(Error::Conflict { txn: self.start_ts(), key: wanted[0].key().clone(), written: 0 });
             }
             if has_waited {
                 // Requests that are queued for most of the time overlap, whatever their phases.

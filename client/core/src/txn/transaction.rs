@@ -11,10 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 
+use super::blind::Blind;
 use super::buffer::{Buffer, Write};
 use super::read_set::ReadSet;
 use super::{Mode, Snapshot};
-use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::scan::Range;
 use crate::sender::Sender;
@@ -40,14 +40,8 @@ pub struct Transaction<C> {
     pub(super) read_set: ReadSet,
     /// See `read_set.rs`. Released programs rely on the weaker check.
     pub(super) is_strict: bool,
-    /// It reads nothing, and knew all its writes when it began.
-    pub(super) is_blind: bool,
-    /// When a blind write has waited for too long; see `attempts.rs`.
-    pub(super) overdue_at: Option<Duration>,
-    /// It locks a single key whatever was committed while it waited. Otherwise a distant client could always be late.
-    pub(super) forces_locks: bool,
-    /// The common deadline of all its lock requests. Without it, each has its own.
-    pub(super) lock_budget: Option<Box<Budget>>,
+    /// Set if it reads nothing, and knew all its writes when it began.
+    pub(super) blind: Option<Blind>,
     /// The keys that a strict transaction has locked, in that order, each with the timestamp of its lock.
     pub(super) lock_order: Vec<(Bytes, u64)>,
     /// The primary key, once it is fixed. Always in the buffer.
@@ -80,10 +74,7 @@ impl<C: Cluster> Transaction<C> {
             buffer,
             read_set: ReadSet::default(),
             is_strict: false,
-            is_blind: false,
-            overdue_at: None,
-            forces_locks: false,
-            lock_budget: None,
+            blind: None,
             lock_order: Vec::new(),
             primary,
             for_update_ts,

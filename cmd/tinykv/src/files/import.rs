@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Client, Mode};
+use client::{CallError, Client};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
@@ -220,17 +220,8 @@ async fn write(client: &Client, is_raw: bool, mut batch: Vec<Entry>) -> Result<u
         client.raw().batch_put_with_ttl(batch.into_iter().map(with_ttl).collect::<Vec<_>>()).await?;
         return Ok(expired);
     }
-    let transactions = client.transactions();
-    let written = transactions.transact(Mode::OPTIMISTIC, |txn| {
-        let batch = batch.clone();
-        Box::pin(async move {
-            for entry in batch {
-                txn.put(entry.key, entry.value).await?;
-            }
-            Ok(0)
-        })
-    });
-    written.await
+    let writes = Vec::from_iter(batch.into_iter().map(|entry| (entry.key, Some(entry.value))));
+    client.transactions().write(writes).await.map(|()| 0)
 }
 
 fn next_batch(entries: &mut Entries) -> Result<Vec<Entry>> {

@@ -1,7 +1,7 @@
 //! Ordinary commands succeed with large values, rival writers and restarting members, or else say what has happened.
 
 use std::process::{Child, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::Mode;
 use futures_util::future::join_all;
@@ -104,11 +104,38 @@ async fn a_blind_write_succeeds_on_keys_that_are_always_locked() {
         .await;
         client.write([("a".into(), Some(vec![0; 1 << 20].into()))]).await.unwrap();
         client.write(keys.map(|key| (key.into(), None))).await.unwrap();
+        let many = keys.map(String::from).into_iter().chain((0..1000).map(|number| format!("d{number}")));
+        client.load(many.map(|key| (key.into(), Some("loaded".into())))).await.unwrap();
+        assert_eq!(client.snapshot().await.unwrap().get("d999").await.unwrap().unwrap(), "loaded");
+        std::fs::write(cluster.folder().join("pairs.csv"), "key,value\na,1\nb,2\nc,3\n").unwrap();
+        let import = spawn(&cluster, "tinykv import pairs.csv");
+        tokio::task::spawn_blocking(|| wait(import)).await.unwrap().output();
     };
     tokio::select! {
         _ = join_all(keys.repeat(4).into_iter().map(&lock_repeatedly)) => unreachable!(),
         () = write => {}
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-all PARTS=processes"]
+async fn a_blind_write_that_waits_for_one_key_releases_the_others() {
+    let cluster = one_store(1).await;
+    let client = cluster.client().await.transactions();
+    let mut holder = client.begin(Mode::PESSIMISTIC).await.unwrap();
+    holder.lock(["z"]).await.unwrap();
+    let other_writer = async {
+        // Long enough for the blind write to become overdue, and to lock this key.
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(5) {
+            client.transact(Mode::PESSIMISTIC, |txn| Box::pin(txn.put("apple", "other"))).await.unwrap();
+        }
+        holder.rollback().await;
+    };
+    let (written, ()) =
+        tokio::join!(client.load(["apple", "z"].map(|key| (key.into(), Some("last".into())))), other_writer);
+    written.unwrap();
+    assert_eq!(client.snapshot().await.unwrap().get("apple").await.unwrap().unwrap(), "last");
 }
 
 #[tokio::test(flavor = "multi_thread")]
