@@ -119,7 +119,7 @@ async fn rush(process: &mut Process, keys: &[Bytes]) {
     let mut rivals: Vec<_> = (0..process.rng.within(4..=8)).map(|_| process.fork()).collect();
     let blind_permille = *process.rng.pick(&[0, 0, 500, 1000]).unwrap_or(&0);
     // After a stall the blind writes are overdue, so they queue for their keys.
-    let stall = (blind_permille == 500).then_some(Duration::from_secs(1)).filter(|_| rivals.len() > 5);
+    let stall = (blind_permille > 0 && process.rng.chance(300)).then_some(Duration::from_secs(1));
     join_all(rivals.iter_mut().map(async |rival| {
         let attempts = Attempts::new(rival.transactions(), Mode::OPTIMISTIC);
         if let Some(stall) = stall {
