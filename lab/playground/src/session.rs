@@ -172,6 +172,15 @@ mod tests {
     }
 
     #[test]
+    fn a_store_shows_an_entry_as_applied_in_the_step_that_reports_it() {
+        let after = |steps| run(&format!("cluster 1 3; stages; wait 2000; put colour blue{}", "; step".repeat(steps)));
+        let has_applied = |answer: &Value| stages(answer, 1, "invoke").contains(&"apply".to_owned());
+        let answer = (1..100).map(after).find(has_applied).expect("store 1 applies the write");
+        let peer = &answer["picture"]["stores"][0]["peers"][0];
+        assert_eq!(peer["applied"], peer["last"]);
+    }
+
+    #[test]
     fn a_follower_that_has_missed_a_compaction_restores_a_snapshot() {
         let writes = String::from_iter((0..9).map(|value| format!("; put count {value}; wait 200")));
         let list = format!("compacting 1 3; stages; wait 2000; crash 3; wait 2000{writes}");

@@ -12,6 +12,7 @@ use storage::raw::value;
 use storage::{Cf, Modify, Reader};
 
 use super::SLOW_LINKS;
+use super::stages::apply_state;
 use crate::history::text;
 use crate::sim::driver::Simulation;
 use crate::sim::event::Event;
@@ -96,7 +97,7 @@ impl Simulation {
             "vote": store_of(peer.vote),
             "leader": store_of(peer.leader),
             "commit": peer.commit,
-            "applied": peer.applied,
+            "applied": peer.applied.max(apply_state(store, region).applied_index),
             "last": peer.last,
             "votes": peer.voters.iter().flatten().any(|voter| *voter == peer.peer),
             "lease_ms": leases.and_then(|leases| leases.left(region)).map(|left| left.as_millis() as u64),

@@ -33,7 +33,7 @@ pub(super) struct Stages {
 impl Stages {
     fn of(store: &SimStore, peer: &PeerView) -> Self {
         let (region, durable) = (peer.key.region, store.durable());
-        let apply: RaftApplyState = record(store, &keys::apply_state(region)).unwrap_or_default();
+        let apply = apply_state(store, region);
         let state: Option<RegionLocalState> = record(store, &keys::region_state(region));
         let truncated = apply.truncated_state.unwrap_or_default().index;
         let is_synced = |index: &u64| {
@@ -72,6 +72,11 @@ impl Stages {
         ];
         stages.into_iter().filter(|(_, is_new, _)| *is_new).map(|(name, _, what)| (name, what)).collect()
     }
+}
+
+/// The apply worker's own record. Raft learns its index a step later.
+pub(super) fn apply_state(store: &SimStore, region: u64) -> RaftApplyState {
+    record(store, &keys::apply_state(region)).unwrap_or_default()
 }
 
 /// A record of the KV engine, synced or not.
