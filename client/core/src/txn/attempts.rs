@@ -26,6 +26,8 @@ pub struct Attempts<C> {
     immediate_retries: u32,
     /// The further attempts of a blind write lock its keys.
     needs_locks: bool,
+    /// The stores must check a blind write for conflicts.
+    pub(super) is_checked: bool,
     /// The `lock_order` of the previous attempt, if that had a conflict.
     previous_locks: Vec<(Bytes, u64)>,
 }
@@ -41,6 +43,7 @@ impl<C: Cluster> Attempts<C> {
             first_ts: None,
             immediate_retries: IMMEDIATE_RETRIES,
             needs_locks: false,
+            is_checked: false,
             previous_locks: Vec::new(),
         }
     }
@@ -76,25 +79,32 @@ impl<C: Cluster> Attempts<C> {
             return Box::pin(self.begin_with_locks(keys)).await;
         }
         let mut txn = self.begin().await?;
-        let skips_check = self.client.sender.cluster().has_blind_writes().await;
+        let skips_check = !self.is_checked && self.client.sender.cluster().has_blind_writes().await;
         txn.blind = Some(Blind::Optimistic { skips_check, overdue_at: self.began + blind::PATIENCE });
         Ok(txn)
     }
 
     /// Begins a pessimistic attempt that has locked `keys`.
+    ///
+    /// If one key is held for long, it waits for that key alone, and then starts over with more patience.
     async fn begin_with_locks(&mut self, keys: &[Bytes]) -> Result<Transaction<C>> {
-        let mut held_for_long = None;
+        let (mut patience, mut held_for_long) = (blind::PATIENCE, None);
         loop {
             let mut txn = self.begin().await?;
             txn.mode.is_pessimistic = true;
             let forces_locks = self.client.sender.cluster().has_blind_writes().await;
-            txn.blind = Some(Blind::Locking { forces_locks, budget: Box::new(self.budget.clone()) });
-            let Err(error) = txn.lock_in_parts(keys, held_for_long.as_ref()).await else { return Ok(txn) };
-            if let Error::Conflict { key, .. } = &error {
-                held_for_long = Some(key.clone());
+            txn.blind = Some(Blind::Locking { forces_locks, patience, budget: Box::new(self.budget.clone()) });
+            let awaited = held_for_long.take();
+            let locked = txn.lock_in_parts(awaited.as_ref().map_or(keys, std::slice::from_ref)).await;
+            if locked.is_ok() && awaited.is_none() {
+                return Ok(txn);
             }
             self.roll_back(txn).await;
-            self.back_off(error).await?;
+            match locked {
+                Ok(()) => {}
+                Err(Error::Conflict { key, .. }) => (patience, held_for_long) = (4 * patience, Some(key)),
+                Err(error) => self.back_off(error).await?,
+            }
         }
     }
 

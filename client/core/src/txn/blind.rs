@@ -29,6 +29,8 @@ pub(super) enum Blind {
     Locking {
         /// It gets a single key whatever was committed while it waited. A distant client could otherwise always be late.
         forces_locks: bool,
+        /// How long it keeps its locks while one holder blocks the next.
+        patience: Duration,
         /// The common deadline of its lock requests.
         budget: Box<Budget>,
     },
@@ -49,12 +51,12 @@ impl<C: Cluster> Transaction<C> {
         self.is_overdue() && !is_queued_by_store
     }
 
-    /// Locks `first`, and then the other `keys` in their order, which avoids deadlocks.
+    /// Locks `keys` in key order, which avoids deadlocks.
     ///
     /// A request needs all its keys to be free at once. So one that fails is halved, and only single keys wait.
-    pub(super) async fn lock_in_parts(&mut self, keys: &[Bytes], first: Option<&Bytes>) -> Result<()> {
-        let others = Vec::from_iter(BTreeSet::from_iter(keys.iter().filter(|key| Some(*key) != first).cloned()));
-        let mut parts = vec![&others[..], first.map(std::slice::from_ref).unwrap_or_default()];
+    pub(super) async fn lock_in_parts(&mut self, keys: &[Bytes]) -> Result<()> {
+        let sorted = Vec::from_iter(BTreeSet::from_iter(keys.iter().cloned()));
+        let mut parts = vec![&sorted[..]];
         while let Some(part) = parts.pop() {
             match self.acquire(part.to_vec(), false).await {
                 Err(Error::Conflict { .. }) if part.len() > 1 => {
@@ -70,7 +72,8 @@ impl<C: Cluster> Transaction<C> {
     /// Whether a lock request for `keys` keys fails instead of waiting on, after one holder has blocked it for
     /// `blocked`. A long wait with other keys locked would hold up their writers too.
     pub(super) fn stops_waiting(&self, keys: usize, blocked: Duration) -> bool {
-        matches!(self.blind, Some(Blind::Locking { .. })) && (keys > 1 || blocked >= PATIENCE && self.primary.is_some())
+        let Some(Blind::Locking { patience, .. }) = self.blind else { return false };
+        keys > 1 || blocked >= patience && self.primary.is_some()
     }
 
     pub(super) fn forces_locks(&self) -> bool {

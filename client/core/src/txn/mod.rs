@@ -124,6 +124,15 @@ impl<C: Cluster> TxnClient<C> {
         Attempts::new(self.clone(), Mode::OPTIMISTIC).write(writes.into_iter().unzip()).await
     }
 
+    /// [`write`](Self::write) for a job that is resumed. The stores check each attempt for conflicts, so a delayed
+    /// request of an interrupted run cannot overwrite what the next run has written.
+    #[doc(hidden)]
+    pub async fn write_checked(&self, writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<()> {
+        let mut attempts = Attempts::new(self.clone(), Mode::OPTIMISTIC);
+        attempts.is_checked = true;
+        attempts.write(writes.into_iter().unzip()).await
+    }
+
     /// Runs `work` in a transaction, commits it, and returns the value of `work`.
     ///
     /// Write the closure as `|txn| Box::pin(async move { … })`. If it fails, the transaction is rolled back. After a

@@ -221,7 +221,7 @@ async fn write(client: &Client, is_raw: bool, mut batch: Vec<Entry>) -> Result<u
         return Ok(expired);
     }
     let writes = Vec::from_iter(batch.into_iter().map(|entry| (entry.key, Some(entry.value))));
-    client.transactions().write(writes).await.map(|()| 0)
+    client.transactions().write_checked(writes).await.map(|()| 0)
 }
 
 fn next_batch(entries: &mut Entries) -> Result<Vec<Entry>> {

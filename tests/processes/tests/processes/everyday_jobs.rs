@@ -107,6 +107,8 @@ async fn a_blind_write_succeeds_on_keys_that_are_always_locked() {
         let many = keys.map(String::from).into_iter().chain((0..1000).map(|number| format!("d{number}")));
         client.load(many.map(|key| (key.into(), Some("loaded".into())))).await.unwrap();
         assert_eq!(client.snapshot().await.unwrap().get("d999").await.unwrap().unwrap(), "loaded");
+        // Like stores of an earlier release, this does not queue the prewrite of a single key.
+        client.write_checked([("a".into(), None)]).await.unwrap();
         std::fs::write(cluster.folder().join("pairs.csv"), "key,value\na,1\nb,2\nc,3\n").unwrap();
         let import = spawn(&cluster, "tinykv import pairs.csv");
         tokio::task::spawn_blocking(|| wait(import)).await.unwrap().output();
