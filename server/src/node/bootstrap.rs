@@ -78,9 +78,10 @@ pub(super) async fn identity<E: Engine>(
 pub(super) fn wrong_cluster(store_id: u64, folder: u64, scheduler: u64) -> Error {
     Error::Raftstore(format!(
         "the data directory belongs to store {store_id} of cluster {folder}, but the scheduler belongs to cluster \
-         {scheduler}; specify a scheduler of cluster {folder}. If the scheduler lost its data, keep this directory, \
-         and restart the scheduler on an empty one with --join, or run `tinykv-ctl scheduler recover` if it was the \
-         only one. To join cluster {scheduler} as a new store, use another, empty data directory"
+         {scheduler}; specify a scheduler of cluster {folder}, or start the scheduler on its earlier directory. If \
+         the scheduler lost its data, keep this directory, and restart the scheduler on an empty one with --join, or \
+         run `tinykv-ctl scheduler recover` if it was the only one. To join cluster {scheduler} as a new store, use \
+         another, empty data directory"
     ))
 }
 

@@ -61,7 +61,7 @@ pub struct Backup {
 }
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "What to restore")]
+#[command(next_help_heading = "What to restore", mut_arg("destination", |arg| arg.value_name("SOURCE")))]
 pub struct Restore {
     /// The number of the backup, as `backup --verify` lists it. The default is the newest.
     #[arg(long = "backup", value_name = "N")]
@@ -205,10 +205,11 @@ impl Restore {
         (options.backup, options.scope, options.range, options.work) =
             (self.number, scope(keyspace), range.clone(), work);
         (options.new_name, options.skip_damaged) = (self.new_name.clone(), self.skip_damaged);
-        let restored =
-            ::backup::restore(&LiveCluster::new(connect.await?.for_long_job()), &destination, &options).await?;
+        let client = connect.await?.for_long_job();
+        let restored = ::backup::restore(&LiveCluster::new(client.clone()), &destination, &options).await;
+        client.finish_commits().await;
         drop(options);
-        print(summary::restored(&restored, &range, started.elapsed()))
+        print(summary::restored(&restored?, &range, started.elapsed()))
     }
 }
 
