@@ -7,6 +7,8 @@
 //! - A member that requests the peer's vote has missed the removal, and may have no majority without that vote. The
 //!   rejection says that the removing entry is committed. This is needed when a leader applies its own removal and is
 //!   destroyed before its followers learn the commit index.
+//!
+//! The tombstone of an uninitialised peer never responds, because it cannot tell a member from a stale peer.
 
 use proto::{
     eraftpb::{Message, MessageType},

@@ -40,7 +40,7 @@ impl<E: Engine> Operators for OperatorService<E> {
         self.0.check_cluster(header.as_ref())?;
         let is_too_early = || self.0.look_up(|cluster| Ok(cluster.is_too_early_to_remove(store_id)));
         if force && !accept_loss && matches!(is_too_early(), Ok(true)) {
-            // The client retries. A rejection would advise `--accept-loss`.
+            // The client retries. A rejection would advise `--accept-loss`, and the released `Error` cannot grow.
             return Err(Status::unavailable(
                 "the scheduler has just become the leader, and awaits the stores' reports",
             ));

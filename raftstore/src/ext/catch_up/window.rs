@@ -2,7 +2,8 @@
 //!
 //! The window grows while batches are acknowledged about as fast as the fastest recent one, and shrinks otherwise. But
 //! syncs and links also vary by themselves, whatever the window's size. So it tolerates the delay that the
-//! destination's syncs explain, and it stays ahead of the writes that add to the backlog.
+//! destination's syncs explain, and it stays ahead of the writes that add to the backlog. A fixed window would be
+//! too small for a long link, and would queue seconds of data before a narrow link or a slow disk.
 //!
 //! Owner: the destination's budget. Times are in ticks.
 //!

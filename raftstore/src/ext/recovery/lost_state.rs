@@ -3,7 +3,7 @@
 //! - If it is this store's disk, the replica has lost acknowledged entries. It neither votes nor campaigns, because it
 //!   could elect a leader that lacks committed entries. The scheduler replaces it as a corrupted replica.
 //! - If it is the others' disks, the replica has diverged. It accepts no snapshot, because it may hold the only copy of
-//!   acknowledged writes. Health reports it.
+//!   acknowledged writes. Health reports it. The leader cannot tell, and sends snapshots until the operator has acted.
 //!
 //! Owner: the peer. Invariant: both marks survive a restart, because the evidence may never come again. A mark names an
 //! index, and so ends without a write when the log passes it.

@@ -2,6 +2,7 @@
 //!
 //! A region's only replica continues from its applied state. Every other replica becomes
 //! [unavailable](super::unavailable). Neither can be undone, so the driver first needs a clearance (`clearance.rs`).
+//! Uninitialised peers also sync their votes to the KV engine, so the new log keeps those.
 //!
 //! Owner: the start-up code, before the store runs. Invariant (WRITE-ORDER): the new log gets the store's
 //! identity last, so no store starts in between. After a crash the work is repeated with an empty Raft engine.

@@ -4,6 +4,9 @@
 //! each other.
 //!
 //! Owner: the [`Cluster`]. Invariant H-STOP: a yes needs evidence for every region concerned, so silence means no.
+//!
+//! The answer covers the conf changes of running operators. It cannot cover one whose operator was cancelled, or began
+//! under an earlier scheduler leader, until a heartbeat reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
