@@ -116,15 +116,31 @@ compare() {
   cat "$result"
 }
 
+# Prints the name of a copy of a document whose types have no generic parameters. The lints on the signatures of methods
+# skip generic types, which are most of the API.
+without_generics() {
+  local copy=${1%.json}.without-generics
+  if [[ ! -f $copy ]]; then
+    jq -c '.index |= with_entries(.value.inner |= reduce ("struct", "enum") as $kind (.;
+      if .[$kind]? // false then .[$kind].generics = {params: [], where_predicates: []} else . end))' "$1" >"$copy.part"
+    mv "$copy.part" "$copy"
+  fi
+  echo "$copy"
+}
+
 # Prints every finding against a release, in the format of the exceptions.
 findings() {
-  local release=$1 old library
+  local release=$1 old new library
   comm -23 "$CACHE/$release/features" "$CACHE/current/features" | sed "s|^|$release cargo feature_missing: |"
   for old in "$CACHE/$release"/*.json; do
     library=$(basename "$old" .json)
-    if [[ -f $CACHE/current/$library.json ]]; then
+    new=$CACHE/current/$library.json
+    if [[ -f $new ]]; then
       # Only a struct's first private field breaks a caller, so all of them are one finding.
-      compare "$old" "$CACHE/current/$library.json" |
+      {
+        compare "$old" "$new"
+        compare "$(without_generics "$old")" "$(without_generics "$new")"
+      } |
         sed -E -e 's/(adds_private_field:) field ([^.]+)\..*/\1 struct \2/' -e "s|^|$release $library |"
     else
       echo "$release $library library_missing: $library"
