@@ -1,8 +1,8 @@
 //! Persists running operators, so that the next scheduler resumes them.
 //!
 //! Otherwise it would remove a half-added replica as surplus only to add another, and forget administrators' requests.
-//! A record is written when an operator starts and deleted when it ends. Neither write is synced, because losing one is
-//! safe.
+//! A record is written when an operator starts and deleted when it ends. Losing either write is safe, so only an
+//! administrator's operator is synced: nothing else would start it again.
 
 use proto::operatorpb::{OperatorKind as Kind, OperatorRecord};
 use proto::pdpb::OperatorStatus;
@@ -16,7 +16,7 @@ use crate::state::records::{OPERATORS, Records, key_of, put_message};
 pub(crate) fn save<E: Engine>(records: &Records<E>, region_id: u64, operator: &Operator) -> Result<()> {
     let mut batch = WriteBatch::new();
     put_message(&mut batch, key_of(OPERATORS, region_id), &to_record(region_id, operator));
-    records.commit(batch, Durability::Buffered)
+    records.commit(batch, if operator.author == Author::People { Durability::Sync } else { Durability::Buffered })
 }
 
 /// Deletes a region's record.

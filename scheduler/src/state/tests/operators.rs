@@ -302,3 +302,13 @@ fn a_peer_that_a_region_needs_for_its_majority_stays() {
     assert!(refused.contains("no quorum: start store 1,") && refused.contains("add-peer"), "{refused}");
     remove(1).unwrap();
 }
+
+#[test]
+fn an_administrators_operator_survives_a_crash_right_after_its_start() {
+    let engine = MemEngine::new();
+    let mut cluster = bootstrapped(&engine);
+    cluster.put_store(&store(4)).unwrap();
+    let kind = OperatorKind::AddPeer { store_id: 4, learner: false };
+    cluster.add_operator(1, kind, 0).unwrap();
+    assert_eq!(open(&engine.crash(0)).operator(1).map(|operator| operator.kind), Some(kind));
+}
