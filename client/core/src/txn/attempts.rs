@@ -88,7 +88,7 @@ impl<C: Cluster> Attempts<C> {
     ///
     /// If one key is held for long, it waits for that key alone, and then starts over with more patience.
     async fn begin_with_locks(&mut self, keys: &[Bytes]) -> Result<Transaction<C>> {
-        let (mut patience, mut held_for_long) = (blind::PATIENCE, None);
+        let (mut patience, mut held_for_long) = (blind::LOCKING_PATIENCE, None);
         loop {
             let mut txn = self.begin().await?;
             txn.mode.is_pessimistic = true;

@@ -16,6 +16,9 @@ use crate::budget::Budget;
 use crate::error::{Error, Result};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+/// The first `patience` of [`Blind::Locking`]. Starting over costs the waits so far, so it outlasts an ordinary
+/// transaction and the locks of a dead client.
+pub(super) const LOCKING_PATIENCE: Duration = Duration::from_secs(4);
 
 /// How an attempt of a blind write passes the other writers of its keys.
 pub(super) enum Blind {

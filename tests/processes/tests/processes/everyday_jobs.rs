@@ -129,7 +129,7 @@ async fn a_blind_write_that_waits_for_one_key_releases_the_others() {
     let other_writer = async {
         // Long enough for the blind write to become overdue, and to lock this key.
         let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(5) {
+        while began.elapsed() < Duration::from_secs(8) {
             client.transact(Mode::PESSIMISTIC, |txn| Box::pin(txn.put("apple", "other"))).await.unwrap();
         }
         holder.rollback().await;
