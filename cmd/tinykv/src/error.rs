@@ -88,9 +88,15 @@ fn scheduler_remedy(error: &client::Error) -> &'static str {
 
 fn call_remedy(error: &CallError) -> &'static str {
     match error {
-        // The released error has its cause only as text. After "then" comes an outage that has followed the lock.
-        CallError::TimedOut { last, .. } if last.contains("is locked by transaction") && !last.contains("; then ") => {
+        // The released error has its cause only as text. After "then" comes an outage that has followed the contention.
+        CallError::TimedOut { last, .. } if last.contains("; then ") => SEE_HEALTH,
+        CallError::TimedOut { last, .. } if last.contains("is locked by") => {
             "; retry after it has ended (`tinykv-ctl txn lock list` shows its locks)"
+        }
+        CallError::TimedOut { last, .. }
+            if last.contains("write conflict") || last.contains("keep writing the key") =>
+        {
+            "; retry when the key is less busy"
         }
         CallError::TimedOut { .. } | CallError::Undetermined(_) => SEE_HEALTH,
         CallError::RolledBack { .. } => "; run the transaction again",
@@ -135,5 +141,19 @@ impl Error {
             Self::Retention(_) => 2,
             _ => 1,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_on_a_busy_key_does_not_blame_the_cluster() {
+        let remedy = |last: String| call_remedy(&CallError::TimedOut { spent: String::new(), last });
+        let conflict = |written| CallError::Conflict { txn: 1, key: "k".into(), written }.to_string();
+        assert!(remedy(conflict(0)).contains("txn lock list"));
+        assert!(remedy(conflict(2)).contains("less busy"));
+        assert_eq!(remedy(conflict(0) + "; then store 1: no response in 9.0 s"), SEE_HEALTH);
     }
 }
