@@ -109,6 +109,8 @@ impl<C: Cluster> Transaction<C> {
     /// A commit detects that too.
     pub(super) async fn check_early_locks(&self) -> Result<()> {
         let early = self.lock_order.partition_point(|(_, ts)| *ts < self.read_ts());
+        // A store commits a blind write just above its latest read, which could still be below the snapshot.
+        self.snapshot.batch_get(Vec::from_iter(self.lock_order[..early].iter().map(|(key, _)| key.clone()))).await?;
         for (key, ts) in &self.lock_order[..early] {
             self.verify(vec![key.clone()], *ts, &mut self.sender().budget()).await?;
         }

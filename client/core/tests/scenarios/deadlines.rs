@@ -15,8 +15,8 @@ use client_core::{Answer, Call, Cluster, Error, Located, RawClient, Replica, Res
 use futures_util::TryStreamExt;
 use proto::errorpb;
 use proto::kvrpcpb::{
-    BatchGetResponse, CheckSecondaryLocksResponse, CheckTxnStatusResponse, KvPair, LockInfo, PessimisticLockResponse,
-    PessimisticLockWakeUpMode, ScanResponse,
+    BatchGetResponse, CheckSecondaryLocksResponse, CheckTxnStatusResponse, IsolationLevel, KvPair, LockInfo,
+    PessimisticLockResponse, PessimisticLockWakeUpMode, ScanResponse,
 };
 use proto::kvrpcpb::{CommitResponse, GetResponse, KeyError, PrewriteResponse, RawCasResponse, RawPutResponse};
 use proto::metapb::{Peer, Region};
@@ -57,6 +57,8 @@ struct State {
     /// The result of checking that keys are unchanged. With it, timestamps increase.
     check: Option<Result<(), KeyError>>,
     last_timestamp: u64,
+    /// The timestamps of the batch gets.
+    batch_gets: Vec<u64>,
     has_sessions: bool,
     stamps: Vec<Option<u64>>,
     /// Whether a store has received a request that makes a write take effect.
@@ -117,8 +119,10 @@ impl State {
                 let pairs = left.take(self.locks_per_response).map(locked_by).collect();
                 (false, Response::Scan(ScanResponse { pairs, ..Default::default() }))
             }
-            Request::BatchGet(_) => {
-                let error = self.check.clone().and_then(Result::err);
+            Request::BatchGet(get) => {
+                self.batch_gets.push(get.version);
+                let is_check = get.context.is_some_and(|it| it.isolation_level() == IsolationLevel::RcCheckTs);
+                let error = self.check.clone().filter(|_| is_check).and_then(Result::err);
                 (false, Response::BatchGet(BatchGetResponse { error, ..Default::default() }))
             }
             Request::CheckTxnStatus(_) if self.queued.is_some() => {
@@ -460,6 +464,14 @@ fn a_write_changes_its_stamp_only_while_no_attempt_is_in_doubt() {
         assert!(matches!(result, Err(Error::Undetermined(_))), "{reason}: {result:?}");
         assert!(after.stamps.iter().all(|stamp| *stamp == Some(5)), "{reason}: {:?}", after.stamps);
     }
+}
+
+#[test]
+fn an_application_error_keeps_later_commits_of_its_first_key_above_its_snapshot() {
+    let (result, state) = run("abort", State { check: Some(Ok(())), ..Default::default() });
+    result.unwrap();
+    let last_lock = 1 + state.last_timestamp;
+    assert_eq!(state.batch_gets, [last_lock, last_lock - 1]);
 }
 
 #[test]
