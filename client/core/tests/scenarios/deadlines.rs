@@ -279,6 +279,8 @@ async fn call(name: &str, sender: Sender<World>) -> Result<()> {
         }
         "blind write" => transactions.write([("k".into(), None)]).await,
         "blind writes" => transactions.write(["b", "a", "b"].map(|key| (key.into(), None))).await,
+        "checked write" => transactions.write_checked([("k".into(), None)]).await,
+        "small load" => transactions.load((0..9).map(|key| (vec![key].into(), None))).await,
         "one phase" => write(Mode::OPTIMISTIC).await,
         "two phases" => write(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await,
         "one commit" | "one commit in two phases" => {
@@ -438,9 +440,11 @@ fn a_resent_blind_write_is_not_repeated_after_a_conflict_if_a_late_copy_has_comm
 
 #[test]
 fn a_blind_write_from_afar_passes_a_queue_of_short_transactions() {
-    let (result, state) =
-        run("blind writes", State { is_always_taken: true, service_time: SECOND / 50, ..Default::default() });
-    assert!(result.is_ok() && state.now < 2 * SECOND, "{result:?} after {:?}", state.now);
+    for name in ["blind writes", "checked write", "small load"] {
+        let (result, state) =
+            run(name, State { is_always_taken: true, service_time: SECOND / 50, ..Default::default() });
+        assert!(result.is_ok() && state.now < 2 * SECOND, "{name}: {result:?} after {:?}", state.now);
+    }
 }
 
 #[test]
