@@ -53,6 +53,8 @@ pub struct Letter {
     /// Lets the sender count the copies that are still in flight.
     pub(super) token: Option<Arc<()>>,
     pub(super) is_duplicated: Rc<Cell<bool>>,
+    /// How long it asks the store to queue it for a lock, in microseconds.
+    pub(super) lock_wait: u64,
 }
 
 impl Letter {
@@ -84,7 +86,7 @@ impl Letter {
             let work = work(service);
             Box::pin(async move { Box::new(work.await) as Reply })
         };
-        Self { name, region, run: Rc::new(run), token: None, is_duplicated: Rc::default() }
+        Self { name, region, run: Rc::new(run), token: None, is_duplicated: Rc::default(), lock_wait: 0 }
     }
 
     /// Asks for changes.
@@ -93,7 +95,7 @@ impl Letter {
             let fetch = fetch.clone();
             Box::pin(async move { Box::new(service.changes.fetch(fetch, &service.commands).await) as Reply })
         };
-        Self { name: "Fetch", region: 0, run: Rc::new(run), token: None, is_duplicated: Rc::default() }
+        Self { name: "Fetch", region: 0, run: Rc::new(run), token: None, is_duplicated: Rc::default(), lock_wait: 0 }
     }
 
     /// A store does what it says.

@@ -155,7 +155,8 @@ impl Simulation {
                     let letter = letter.clone();
                     self.push_transaction(delay, TransactionEvent::Arrive { call, store, letter });
                 }
-                self.push_transaction(PATIENCE, TransactionEvent::GiveUp { call });
+                // A request that is cut off in the store's queue would never learn who holds the lock.
+                self.push_transaction(PATIENCE.max(2 * letter.lock_wait), TransactionEvent::GiveUp { call });
             }
             Effect::Answer { call, reply } => {
                 if let Some(delay) = self.draw_arrivals().pop() {

@@ -2,6 +2,7 @@
 //!
 //! Owned by one life of a client's process. Invariant: after [`World::restart`] none of its background tasks runs again.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -18,7 +19,7 @@ use client_core::maintenance::SafePoints;
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
 use futures_channel::oneshot;
 use proto::extpb::WriteId;
-use proto::kvrpcpb::{Context, ScanRequest, ScanResponse};
+use proto::kvrpcpb::{Context, PessimisticLockRequest, ScanRequest, ScanResponse};
 use proto::pdpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -176,10 +177,14 @@ fn name_of<T>() -> &'static str {
 
 /// A command that passes the store's checks of keyspaces, as that of any client does in production.
 fn command<C: AnyCommand + Clone>(ctx: Context, command: C) -> Letter {
-    Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
+    let lock = (&command as &dyn Any).downcast_ref::<PessimisticLockRequest>();
+    let lock_wait = lock.map_or(0, |lock| 1_000 * u64::try_from(lock.wait_timeout).unwrap_or(0));
+    let mut letter = Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
         let (ctx, command) = (ctx.clone(), command.clone());
         async move { keyspace::run(&service.commands, &ctx, command, &Unlimited).await }
-    })
+    });
+    letter.lock_wait = lock_wait;
+    letter
 }
 
 /// The same for a command that works through a whole region.
